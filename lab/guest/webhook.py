@@ -1,4 +1,4 @@
-"""Receives Alertmanager's webhooks on loopback, and appends each body to a file as one line: webhook.py PORT FILE"""
+"""Receives webhooks, by default on loopback, and appends each body to a file as one line: webhook.py PORT FILE [ADDRESS]"""
 
 import json
 import sys
@@ -18,6 +18,6 @@ class Receiver(BaseHTTPRequestHandler):
 
 
 if __name__ == "__main__":
-    server = HTTPServer(("127.0.0.1", int(sys.argv[1])), Receiver)
+    server = HTTPServer((sys.argv[3] if sys.argv[3:] else "127.0.0.1", int(sys.argv[1])), Receiver)
     print("ready", flush=True)
     server.serve_forever()

@@ -3,6 +3,7 @@
 import unittest
 
 from lab.suites.application.judge import CRITICAL, OK, Figures, Health, Record, Request, excesses, is_served, measure
+from lab.suites.application.messages import Message
 
 
 def requests(seconds, failing=(), user="First"):
@@ -18,6 +19,20 @@ class Judge(unittest.TestCase):
         polls = health(OK, 5, 9.5, 12, 13, 25) + health(CRITICAL, 15, 20.5, 27) + health(1, 3, 16)
         record = Record(requests(range(30), range(10, 20)), polls, {"First-1", "First-2.txt", "First-4.txt"}, ["lyon"])
         self.assertEqual(measure(record), Figures(10, 11, lost_edits=1, lost_uploads=2, resets=1, health_wrong_s=3, longest_request_s=0.1))
+
+    def test_an_outage_must_page_and_is_not_resolved_while_it_lasts(self):
+        def judged(*sent):
+            messages = [Message(at, f"{state}:incident:service-down:db:lyon:1", "lyon", "") for at, state in sent]
+            return measure(Record(requests(range(60), range(10, 40)), messages=messages))[-3:]
+
+        self.assertEqual(judged((15, "critical"), (50, "resolved")), (2, 0, 0))
+        self.assertEqual(judged((15, "warning"), (50, "resolved")), (2, 1, 0))
+        self.assertEqual(judged((15, "critical"), (30, "resolved")), (2, 0, 1))
+        self.assertEqual(judged((1, "critical"), (5, "resolved")), (2, 1, 0))
+
+    def test_a_lost_failover_target_must_page(self):
+        polls = [Health(at, at, 1, "no site could take db over") for at in range(20)]
+        self.assertEqual(measure(Record(requests(range(30)), polls)).missed_pages, 1)
 
     def test_a_stall_without_a_failure_is_an_outage(self):
         record = Record([*requests([0, 1, 9]), Request("Slow-1", 0, 5, "")], health(OK, 5))

@@ -251,7 +251,7 @@ pub(crate) struct MoveArgs {
     /// The site to move the ticket to; with two sites, `other` is the other one (from a workstation: not the holder)
     #[arg(long, value_name = "SITE")]
     pub(crate) to: MemberName,
-    /// Go ahead even if the site is not ready, the holder can give no receipt, or a dependent ticket would not start again. A start that is sure to fail is still refused
+    /// Go ahead even if the site is not ready, the holder can give no receipt, or a dependent ticket would not start again
     #[arg(long)]
     pub(crate) force: bool,
     #[command(flatten)]

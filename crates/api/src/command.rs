@@ -263,7 +263,7 @@ pub struct SiteVerdict {
     /// Whether the site would overlook a copy of one of those services that is started by hand.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sees_only_own_starts: bool,
-    /// For a forced move: why the start of a ticket or of a critical follower is sure to fail at the site.
+    /// Why the site refuses even a forced move. Only 0.5.0 sets this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sure_to_fail: Option<String>,
 }

@@ -41,6 +41,9 @@ pub const SYSTEM: &str = "pg-system";
 /// The attribute with the name of the recipe that runs a site's server.
 pub const RECIPE: &str = "replica-recipe";
 
+/// How the problem about diverged data that is kept ends. The server works in spite of that problem.
+pub const KEPT_ADVICE: &str = "you need, and delete it";
+
 /// The names that differ between the agent for PostgreSQL and the agent for recipes.
 #[derive(Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -67,6 +70,8 @@ pub struct Names {
     /// The attribute of a standby with the bytes that its running copy has fetched. A slash and the total may
     /// follow.
     pub copied: &'static str,
+    /// The attribute with the place of the oldest diverged data that is kept. It outlasts other problems.
+    pub kept: &'static str,
 }
 
 impl Names {
@@ -82,6 +87,7 @@ impl Names {
         system: SYSTEM,
         backlog: "pg-backlog",
         copied: "pg-copied",
+        kept: "pg-kept",
     };
     /// The attribute names of a recipe's agent.
     pub const RECIPE: Self = Self {
@@ -95,6 +101,7 @@ impl Names {
         system: "replica-data",
         backlog: "replica-backlog",
         copied: "replica-copied",
+        kept: "replica-kept",
     };
 
     /// The names that a site's attributes use; `None` if no agent has reported there.

@@ -190,6 +190,18 @@ impl ProblemId {
         matches!(self, Self::HolderUnreachable | Self::MemberUnreachable)
     }
 
+    /// Whether a server's agent has a problem.
+    #[must_use]
+    pub const fn is_degradation(&self) -> bool {
+        matches!(self, Self::PostgresDegraded | Self::ReplicaDegraded)
+    }
+
+    /// Whether a problem of this kind with this `text` only asks to clean up kept data. It is part of no other incident.
+    #[must_use]
+    pub fn is_about_kept_data(&self, text: &str) -> bool {
+        self.is_degradation() && text.ends_with(crate::postgres::KEPT_ADVICE)
+    }
+
     /// Whether a granted ticket is not running.
     #[must_use]
     pub const fn is_outage(&self) -> bool {

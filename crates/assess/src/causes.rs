@@ -11,6 +11,8 @@ use crate::report::ReportedProblem;
 
 /// By how much a consequence may be noticed before its cause, in ms. This includes the difference of two members' clocks.
 const NOTICED_EARLIER_MS: u64 = 10_000;
+/// How far apart the agents of one group may report the same fault, in ms.
+const SAME_FAULT_WITHIN_MS: u64 = 60_000;
 
 impl Facts<'_> {
     /// For each of `problems`, the index of its root cause. Among several causes, the first wins.
@@ -32,6 +34,12 @@ impl Facts<'_> {
     }
 
     fn explains(&self, cause: &ReportedProblem, effect: &ReportedProblem) -> bool {
+        if [cause, effect].iter().any(|it| it.id.is_about_kept_data(&it.text)) {
+            return false;
+        }
+        if self.is_same_fault(cause, effect) {
+            return true;
+        }
         // This member may be the one that is cut off.
         if cause.id == Id::QuorumLost && effect.id.is_absence() {
             return true;
@@ -64,6 +72,19 @@ impl Facts<'_> {
             }
             _ => false,
         }
+    }
+
+    /// Whether two agents of one group have noticed one fault, and `cause` describes it better. A primary only sees that
+    /// its standby falls behind, and the standby knows why.
+    fn is_same_fault(&self, cause: &ReportedProblem, effect: &ReportedProblem) -> bool {
+        let (Some(one), Some(other)) = (&cause.ticket, &effect.ticket) else { return false };
+        let is_at_holder =
+            |it: &ReportedProblem, ticket| it.member == self.ownership(ticket).held().map(|it| it.site);
+        cause.id.is_degradation()
+            && effect.id.is_degradation()
+            && self.settings.dependencies.head(one) == self.settings.dependencies.head(other)
+            && cause.started_ms.abs_diff(effect.started_ms) <= SAME_FAULT_WITHIN_MS
+            && (is_at_holder(cause, one), one) < (is_at_holder(effect, other), other)
     }
 
     /// Whether `cause` keeps a site from taking `ticket` over.

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use sitegate_api::postgres::{
-    Database, IN_SYNC, InSync, LAG, Mode, Names, RECIPE, REPLAY_LAG, Server, ServerRole, size,
+    Database, IN_SYNC, InSync, KEPT_ADVICE, LAG, Mode, Names, RECIPE, REPLAY_LAG, Server, ServerRole, size,
 };
 use sitegate_api::{Loss, ProblemId};
-use sitegate_protocol::{Attributes, Hindrance, MemberId, Tenancy, TicketName};
+use sitegate_protocol::{Attribute, Attributes, Hindrance, MemberId, Tenancy, TicketName};
 
 use crate::prospects::Prospects;
 use crate::settle::Obstacle;
@@ -37,15 +37,19 @@ pub(crate) fn survey(
         return;
     }
     for (site, attributes) in sites() {
-        if let Some(problem) = names(attributes).and_then(|names| attributes.of.get(names.problem)) {
-            let (problems, id, product) = match value(attributes, RECIPE) {
-                Some(_) => (&mut *of_recipes, ProblemId::ReplicaDegraded, "the replica"),
-                None => (&mut *of_postgres, ProblemId::PostgresDegraded, "PostgreSQL"),
-            };
-            problems.add(|| {
-                let text = format!("{product} of {name} at {}: {}", prospects.name(*site), problem.value);
-                Symptom::new(id, text).of_ticket(name).of_member(*site).common(Some(problem.at.0))
-            });
+        let (problems, id, product) = match value(attributes, RECIPE) {
+            Some(_) => (&mut *of_recipes, ProblemId::ReplicaDegraded, "the replica"),
+            None => (&mut *of_postgres, ProblemId::PostgresDegraded, "PostgreSQL"),
+        };
+        let symptom = |what: &str, found: &Attribute| {
+            let text = format!("{product} of {name} at {}: {what}", prospects.name(*site));
+            Symptom::new(id.clone(), text).of_ticket(name).of_member(*site).common(Some(found.at.0))
+        };
+        if let Some(fault) = fault(attributes) {
+            problems.add(|| symptom(&fault.value, fault));
+        }
+        if let Some((what, found)) = kept(attributes) {
+            problems.add(|| symptom(&what, found).with_detail("kept"));
         }
     }
     if listed.len() < LISTED_MAX {
@@ -80,7 +84,7 @@ pub(crate) fn loss(ticket: &Ticket, tenancy: &Tenancy, successor: MemberId) -> O
         return Some(Loss::default());
     }
     // The primary's agent enforces the limit, so the limit may not hold while that agent has a problem.
-    let limit = value(primary, names.max_lag).filter(|_| value(primary, names.problem).is_none());
+    let limit = value(primary, names.max_lag).filter(|_| fault(primary).is_none());
     let limit: u64 = limit?.parse().ok()?;
     Some(match value(primary, RECIPE) {
         // A primary that is cut off cannot store the mark, and accepts writes until it is fenced.
@@ -136,11 +140,10 @@ pub(crate) fn why_no_failover(ticket: &Ticket, obstacle: &Obstacle, prospects: &
         })?;
         let holder = ticket.view.ownership.held()?.site;
         let problem = |site| {
-            let attributes = ticket.view.attributes_at(site)?;
             Some(format!(
                 "{} reports: {}",
                 prospects.name(site),
-                value(attributes, names(attributes)?.problem)?
+                fault(ticket.view.attributes_at(site)?)?.value
             ))
         };
         let lag = || {
@@ -152,6 +155,21 @@ pub(crate) fn why_no_failover(ticket: &Ticket, obstacle: &Obstacle, prospects: &
         problem(*standby).or_else(|| is_behind().and(problem(holder).or_else(lag)))
     };
     cause().unwrap_or_else(|| prospects.describe(obstacle))
+}
+
+/// The problem of a server, unless it is only about kept data.
+fn fault(attributes: &Attributes) -> Option<&Attribute> {
+    attributes.of.get(names(attributes)?.problem).filter(|it| !it.value.ends_with(KEPT_ADVICE))
+}
+
+/// The problem about a server's kept data, and the attribute that dates it. The agent has room for the whole text only
+/// while it has no other problem.
+fn kept(attributes: &Attributes) -> Option<(String, &Attribute)> {
+    let names = names(attributes)?;
+    let whole = attributes.of.get(names.problem).filter(|it| it.value.ends_with(KEPT_ADVICE));
+    let found = attributes.of.get(names.kept).or(whole)?;
+    let brief = || format!("{} has data that the primary may lack; save what {KEPT_ADVICE}", found.value);
+    Some((whole.map_or_else(brief, |it| it.value.to_string()), found))
 }
 
 fn names(attributes: &Attributes) -> Option<&'static Names> {

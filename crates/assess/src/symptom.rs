@@ -54,14 +54,12 @@ pub struct OwnProblem {
     pub detail: String,
     /// See [`Symptom::handover_after_ms`].
     pub handover_after_ms: Option<u64>,
-    /// Whether a start of the ticket is sure to fail at this site.
-    pub fails_start: bool,
 }
 
 impl OwnProblem {
     /// A finding without a hand-over.
     pub const fn new(id: ProblemId, ticket: Option<TicketName>, text: String) -> Self {
-        Self { id, ticket, text, detail: String::new(), handover_after_ms: None, fails_start: false }
+        Self { id, ticket, text, detail: String::new(), handover_after_ms: None }
     }
 }
 

@@ -35,6 +35,14 @@ pub enum Fact {
     Rules { lines: Vec<String>, cure: String },
     /// Something that a start uses, on the file system at `mount`. Without it, the start fails if `is_vital`.
     Need { lack: Option<String>, mount: String, is_vital: bool },
+    /// Something that a start may need. It counts only if the other site uses it too, and has it.
+    Used { lack: Option<String>, mount: String },
+    /// Something that the service or its start creates, so that no site needs it beforehand.
+    Made,
+    /// The libraries that are `installed`, and for each that has failed to load, the name and the text of that fault.
+    Libraries { installed: BTreeSet<String>, failed: BTreeMap<String, (String, String)> },
+    /// A part of the service has given no facts, so their absence proves nothing.
+    Unanswered,
     /// The addresses on which the service listens.
     Listening { addresses: BTreeSet<SocketAddr> },
     /// The addresses on which other programs listen, each with the program's name.
@@ -74,9 +82,26 @@ pub struct Report {
     pub accepted: BTreeSet<String>,
     /// The site's own names and addresses, which may differ from the other site's.
     pub own_names: BTreeSet<String>,
+    /// The differences that the site's own problems name.
+    #[serde(default)]
+    pub named: BTreeSet<String>,
+}
+
+impl Fact {
+    /// The facts of a part of the service that does not answer.
+    #[must_use]
+    pub fn unanswered() -> Facts {
+        [("unanswered".to_owned(), Self::Unanswered)].into()
+    }
 }
 
 impl Report {
+    /// Whether all parts of the service have given their facts.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        !self.facts.values().any(|it| *it == Fact::Unanswered)
+    }
+
     /// The addresses on which the service listens.
     pub fn listening(&self) -> impl Iterator<Item = SocketAddr> {
         let lists = self

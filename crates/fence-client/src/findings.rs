@@ -130,7 +130,7 @@ pub struct Finding {
     /// For a failover that is due: whether it would lose data, so that the site restarts the service first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restarts_here: bool,
-    /// For a resource that is not ready: whether its start is sure to fail. Otherwise a level has failed its test.
+    /// For a resource that is not ready: whether its start would fail. Otherwise a level has failed its test.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fails_start: bool,
 }

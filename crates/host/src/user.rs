@@ -46,6 +46,12 @@ pub enum UserError {
     NotRoot(String),
 }
 
+/// Whether this host knows a group of that name. Blocks as long as the name service does.
+#[must_use]
+pub fn has_group(name: &str) -> bool {
+    uzers::get_group_by_name(name).is_some()
+}
+
 impl User {
     /// Looks up a name or a user id. Blocks as long as the name service does.
     ///

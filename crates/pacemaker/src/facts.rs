@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn standby_is_sure_to_fail_only_for_reasons_that_no_promotion_explains() {
+    fn standby_is_unready_only_for_reasons_that_no_promotion_explains() {
         let mut simulation = simulation();
         let of = |simulation: &Simulation, gates| lacking(&of_standby(simulation, &Gates::parse(gates)));
         assert_eq!(of(&simulation, "r_a r_b r_c"), "r_b!");

@@ -1,7 +1,7 @@
 //! The facts by which a standby is compared with its primary (docs/standby.md).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use sitegate_backend::{Fact, Facts};
@@ -42,6 +42,10 @@ const QUERY: &str = r"
         'hba', ARRAY(SELECT concat_ws(' ', type, array_to_string(database, ','), array_to_string(user_name, ','), address, netmask,
                 auth_method, (SELECT string_agg(it, ' ') FROM unnest(options) it WHERE it ~ '^(map|clientcert)='))
             FROM pg_hba_file_rules WHERE user_name <> '{sitegate}'),
+        'hba_options', ARRAY(SELECT concat_ws(' ', type, array_to_string(database, ','), array_to_string(user_name, ','), address, auth_method,
+                (SELECT string_agg(regexp_replace(it, '^(\w*(passwd|password|secret|secrets|url))=.*', '\1=(hidden)'), ' ' ORDER BY it) FROM unnest(options) it))
+            FROM pg_hba_file_rules WHERE user_name <> '{sitegate}' AND options IS NOT NULL),
+        'library_directory', (SELECT setting FROM pg_config WHERE name = 'PKGLIBDIR'),
         'ident', ARRAY(SELECT concat_ws(' ', map_name, sys_name, pg_username) FROM pg_ident_file_mappings WHERE error IS NULL),
         'archive_command', current_setting('archive_command'),
         'databases', ARRAY(SELECT datname FROM pg_database WHERE datallowconn AND pg_is_in_recovery() ORDER BY oid LIMIT 100)))";
@@ -57,7 +61,10 @@ struct Answer {
     settings: BTreeMap<String, String>,
     custom: BTreeMap<String, String>,
     hba: Vec<String>,
+    /// Apart from `hba`, which has to equal that of 0.5.0.
+    hba_options: Vec<String>,
     ident: Vec<String>,
+    library_directory: PathBuf,
     archive_command: String,
     /// Only at a standby.
     databases: Vec<String>,
@@ -65,8 +72,8 @@ struct Answer {
 
 /// A server that gives no session has its own problem, and no facts.
 pub(crate) async fn of(data_dir: &Path) -> Result<Facts> {
-    let Ok(server) = Server::published(data_dir) else { return Ok(Facts::new()) };
-    let Ok(session) = server.connect().await else { return Ok(Facts::new()) };
+    let Ok(server) = Server::published(data_dir) else { return Ok(Fact::unanswered()) };
+    let Ok(session) = server.connect().await else { return Ok(Fact::unanswered()) };
     let answer: Answer = session.json(&QUERY.replace("IS_SHARED", IS_SHARED)).await?;
     drop(session);
     let cure = || "configure both servers alike, and reload or restart them".to_owned();
@@ -81,6 +88,7 @@ pub(crate) async fn of(data_dir: &Path) -> Result<Facts> {
         ("settings", Fact::Values { values: answer.settings, cure: cure() }),
         ("custom settings", Fact::Digests { digests: answer.custom, cure: cure() }),
         ("pg_hba.conf", Fact::Rules { lines: answer.hba, cure: cure() }),
+        ("pg_hba.conf (options)", Fact::Rules { lines: answer.hba_options, cure: cure() }),
         ("pg_ident.conf", Fact::Rules { lines: answer.ident, cure: cure() }),
     ];
     let mut facts = Facts::from(facts.map(|(name, fact)| (name.to_owned(), fact)));
@@ -88,39 +96,73 @@ pub(crate) async fn of(data_dir: &Path) -> Result<Facts> {
     let lack = lacks_path(&answer.archive_command)
         .then(|| "a program or directory in archive_command is missing; install or create it".to_owned());
     facts.insert("archive paths".to_owned(), Fact::Need { lack, mount: String::new(), is_vital: false });
-    let mut loaded = BTreeSet::new();
+    let (mut loaded, mut failed) = (BTreeSet::new(), BTreeMap::new());
     for database in &answer.databases {
-        if let Err(Error::Sql(error)) = use_database(&server, database, &mut loaded).await
-            && let Some(error) = error.as_db_error().filter(|it| is_of_host(it.code()))
-        {
+        for (library, error) in use_database(&server, database, &mut loaded).await {
+            let Error::Sql(error) = error else { continue };
+            let Some(error) = error.as_db_error().filter(|it| is_of_host(it.code())) else { continue };
+            let name = format!("database {database}");
             let text = format!(
                 "the database {database} does not work: {}; install the extension or locale that it needs",
                 error.message()
             );
-            facts.insert(format!("database {database}"), Fact::Defect { text });
+            match library
+                .as_deref()
+                .map(|it| it.trim_start_matches("$libdir/"))
+                .filter(|it| !it.contains('/'))
+            {
+                Some(library) => drop(failed.insert(stem(library), (name, text))),
+                None => drop(facts.insert(name, Fact::Defect { text })),
+            }
         }
     }
+    // The primary loads nothing, since a library could crash it.
+    let files = answer.library_directory.read_dir().into_iter().flatten().flatten();
+    let installed = files.map(|it| stem(&it.file_name().to_string_lossy())).collect();
+    facts.insert("libraries".to_owned(), Fact::Libraries { installed, failed });
     Ok(facts)
 }
 
-/// Whether a shell command names a full path that does not exist. Of one with a placeholder, the directory counts.
-fn lacks_path(command: &str) -> bool {
-    let paths = command.split([' ', '"', '\'', ';']).filter(|word| word.starts_with('/'));
-    let mut fixed = paths.map(|path| {
-        path.split_once(['%', '$']).and_then(|(head, _)| Some(&head[..=head.rfind('/')?])).unwrap_or(path)
-    });
-    !command.contains("mkdir") && fixed.any(|path| !Path::new(path).exists())
+fn stem(library: &str) -> String {
+    library.trim_end_matches(".so").to_owned()
 }
 
-/// Connects as a client would, and loads the libraries that are not among the `loaded` ones.
-async fn use_database(server: &Server, database: &str, loaded: &mut BTreeSet<String>) -> Result<()> {
-    let session = Session::in_database(&server.owner, &server.read("postmaster.pid")?, database).await?;
-    for (library, load) in session.json::<BTreeMap<String, String>>(LIBRARIES).await? {
-        if loaded.insert(library) {
-            session.run(&load).await?;
+/// Whether a shell command names a full path that does not exist. Of one with a placeholder, and of one that the output
+/// is redirected to, the directory counts.
+fn lacks_path(command: &str) -> bool {
+    let lacks = |(index, part): (usize, &str)| {
+        let words = part.split([' ', '"', '\'', ';']).filter(|word| !word.is_empty()).enumerate();
+        words.filter(|(_, word)| word.starts_with('/')).any(|(place, path)| {
+            let head = path
+                .split_once(['%', '$'])
+                .map(|(head, _)| head)
+                .or((index > 0 && place == 0).then_some(path));
+            !Path::new(head.and_then(|it| Some(&it[..=it.rfind('/')?])).unwrap_or(path)).exists()
+        })
+    };
+    !command.contains("mkdir") && command.split('>').enumerate().any(lacks)
+}
+
+/// Connects as a client would, and loads the libraries that are not among the `loaded` ones. Returns the errors, each
+/// with its library, if it has one.
+async fn use_database(
+    server: &Server,
+    database: &str,
+    loaded: &mut BTreeSet<String>,
+) -> Vec<(Option<String>, Error)> {
+    let mut errors = Vec::new();
+    let load_all = async {
+        let session = Session::in_database(&server.owner, &server.read("postmaster.pid")?, database).await?;
+        for (library, load) in session.json::<BTreeMap<String, String>>(LIBRARIES).await? {
+            if loaded.insert(library.clone()) {
+                errors.extend(session.run(&load).await.err().map(|error| (Some(library), error)));
+            }
         }
-    }
-    Ok(())
+        Ok(())
+    };
+    let failure = load_all.await.err();
+    errors.extend(failure.map(|error| (None, error)));
+    errors
 }
 
 /// Whether an error is due to this host, rather than to access rules, load or a conflict with the recovery.
@@ -138,7 +180,9 @@ mod tests {
             "test ! -f /usr/wal-%f && /bin/cp %p '/usr/%f'",
             "rsync %p backup:/nowhere/%f",
             "cp %p /nowhere/%f",
+            "cp %p /usr/%f >> /usr/no-such.log 2>&1",
+            "cp %p /usr/%f >/nowhere/archive.log",
         ];
-        assert_eq!(commands.map(lacks_path), [false, false, true]);
+        assert_eq!(commands.map(lacks_path), [false, false, true, false, true]);
     }
 }

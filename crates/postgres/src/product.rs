@@ -136,7 +136,7 @@ impl Product for Postgres<'_> {
             lasting: archive::gap(server),
             kept: kept::list(&kept::resolved(server.data_dir()))
                 .first()
-                .map(|path| kept_problem(&path.display())),
+                .map(|path| (path.clone(), kept_problem(&path.display()))),
         }
     }
 

@@ -138,8 +138,15 @@ impl Disks {
         self.directories().into_iter().find_map(|path| {
             let (free, total) = space(&path)?;
             let needed = (total / 10).clamp(FULL_BELOW_BYTES, ROOM_BYTES);
-            (free < needed).then(|| {
-                format!("the disk of {} has less than {} left; free some space", path.display(), size(needed))
+            (free < needed).then(|| match rustix::fs::statvfs(&path) {
+                Ok(disk) if lacks_inodes(&disk) => {
+                    format!("the disk of {} has no inodes left; delete some files", path.display())
+                }
+                _ => format!(
+                    "the disk of {} has less than {} left; free some space",
+                    path.display(),
+                    size(needed)
+                ),
             })
         })
     }
@@ -152,8 +159,13 @@ fn since(ns: u64) -> Duration {
 /// The bytes that an ordinary user can still write, and the size; `None` if the file system does not tell.
 fn space(path: &Path) -> Option<(u64, u64)> {
     let disk = rustix::fs::statvfs(path).ok().filter(|disk| disk.f_blocks > 0)?;
-    let free = if disk.f_files > 0 && disk.f_favail == 0 { 0 } else { disk.f_bavail };
+    let free = if lacks_inodes(&disk) { 0 } else { disk.f_bavail };
     Some((free.saturating_mul(disk.f_frsize), disk.f_blocks.saturating_mul(disk.f_frsize)))
+}
+
+/// A file system without a fixed number of inodes reports none at all.
+const fn lacks_inodes(disk: &rustix::fs::StatVfs) -> bool {
+    disk.f_files > 0 && disk.f_favail == 0
 }
 
 /// Returns once a write to `directory` has ended, unless its device is among the `probed` ones.

@@ -1,9 +1,10 @@
 //! What the engine needs of a replicated product: PostgreSQL, or a recipe.
 
 use std::fmt::Display;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use sitegate_api::postgres::{Copied, Mode};
+use sitegate_api::postgres::{Copied, KEPT_ADVICE, Mode};
 
 use crate::error::Error;
 use crate::store::View;
@@ -40,14 +41,14 @@ pub struct Surroundings {
     pub grave: Option<String>,
     /// A problem that leaves the pair working.
     pub lasting: Option<String>,
-    /// The problem about the oldest copy of diverged data that no operator has deleted.
-    pub kept: Option<String>,
+    /// The oldest copy of diverged data that no operator has deleted, and the problem about it.
+    pub kept: Option<(PathBuf, String)>,
 }
 
 /// The problem about diverged data that is kept at `place`.
 #[must_use]
 pub fn kept_problem(place: &impl Display) -> String {
-    format!("{place} may have commits that the primary lacks; save what you need, and delete it")
+    format!("{place} may have commits that the primary lacks; save what {KEPT_ADVICE}")
 }
 
 /// How the other site's data relates to this site's, by what the disks hold now.
@@ -126,7 +127,7 @@ pub trait Product {
     }
 
     /// The files or directories that a restore replaces, and the running server never does.
-    fn anchors(&self) -> Vec<std::path::PathBuf> {
+    fn anchors(&self) -> Vec<PathBuf> {
         Vec::new()
     }
 

@@ -29,6 +29,7 @@ const PROBLEM_GRACE: Duration = Duration::from_secs(8);
 const LAG_STEP_MIN: u64 = 64 << 10;
 const BACKLOG_STEP_MIN: u64 = 1000;
 const RESTART_BYTES_MAX: usize = 100;
+const KEPT_BYTES_MAX: usize = 80;
 const GOODBYE_WITHIN: Duration = Duration::from_secs(2);
 
 /// The result of one pass of an agent.
@@ -166,8 +167,9 @@ impl Reporter {
         loop {
             let _ = timeout(REPORT_EVERY, self.promoted.notified()).await;
             let Some((pass, since)) = self.last.borrow().clone() else { continue };
-            let mut pass =
-                assess(pass, since.elapsed(), self.review.borrow().clone(), product.surroundings());
+            let around = product.surroundings();
+            let kept = around.kept.as_ref().map(|(path, _)| fitted(&path.to_string_lossy(), KEPT_BYTES_MAX));
+            let mut pass = assess(pass, since.elapsed(), self.review.borrow().clone(), around);
             if marks.store.is_replaced.get() {
                 let ticket = &marks.store.pair.ticket;
                 pass.problem = Some(format!(
@@ -181,7 +183,7 @@ impl Reporter {
             {
                 continue;
             }
-            match self.publish(pass, product, marks).await {
+            match self.publish(pass, kept, product, marks).await {
                 Ok(()) => reported = Some((urgent, Instant::now())),
                 Err(error) => debug!("cannot report the server's state: {error}"),
             }
@@ -197,7 +199,13 @@ impl Reporter {
         }
     }
 
-    async fn publish<P: Product>(&self, pass: Pass, product: &P, marks: &Marks) -> Result<(), P::Error> {
+    async fn publish<P: Product>(
+        &self,
+        pass: Pass,
+        kept: Option<String>,
+        product: &P,
+        marks: &Marks,
+    ) -> Result<(), P::Error> {
         let view = marks.view().await?;
         let names = marks.names;
         let terms = product.terms();
@@ -212,6 +220,7 @@ impl Reporter {
             (names.mode, Some(terms.mode().to_string())),
             (names.max_lag, terms.max_lag.map(|limit| limit.to_string())),
             (names.role, Some(pass.role.to_string())),
+            (names.kept, kept),
             (names.problem, pass.problem.map(|text| fitted(&text, PROBLEM_BYTES_MAX))),
             (RESTART, pass.pending_restart.map(|names| fitted(&names, RESTART_BYTES_MAX))),
             (names.backlog, backlog_ms.map(|ms| ms.to_string())),
@@ -250,8 +259,8 @@ fn assess(pass: Pass, lasted: Duration, review: Review, around: Surroundings) ->
         || (pass.is_unready && is_lasting)
         || review.unready.is_some();
     let found = pass.problem.filter(|_| is_lasting);
-    let problem =
-        around.grave.or(review.unready).or(found).or(around.lasting).or(review.problem).or(around.kept);
+    let kept = around.kept.map(|(_, problem)| problem);
+    let problem = around.grave.or(review.unready).or(found).or(around.lasting).or(review.problem).or(kept);
     Pass { problem, is_unready, ..pass }
 }
 

@@ -1,14 +1,15 @@
 //! Compares this site with the holder of each ticket that it could take over (docs/standby.md).
 //!
 //! The standby asks the holder and its own fence daemon for their facts, one ticket at a time. `differences.rs` compares
-//! them, and `ledger.rs` decides which ticket is next, and which differences have lasted.
+//! them, and `ledger.rs` decides which ticket is next, and which differences have lasted. A site that has taken
+//! the ticket over goes on comparing while it has a finding or a failing service, with the facts in `reference.rs`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use sitegate_api::{Error, ProblemId};
-use sitegate_fence_client::facts;
+use sitegate_fence_client::facts::{self, Fact};
 use sitegate_member::event_loop::Handle;
 use sitegate_member::site::{OwnProblem, PeerClients, SitePort};
 use sitegate_member::state::shared::Shared;
@@ -19,15 +20,18 @@ use tokio::time::{sleep, timeout};
 mod differences;
 mod ledger;
 mod own;
+mod reference;
 
-use differences::{Difference, Pair};
-use ledger::{Ledger, Unmade};
+use differences::Pair;
+use ledger::{Comparison, Ledger, Unmade};
 pub(super) use own::router;
+use reference::References;
 
 /// The pause between two comparisons, so that their cost does not grow with the number of tickets.
 const PAUSE: Duration = Duration::from_secs(2);
 const LIST_EVERY: Duration = Duration::from_secs(15);
 const WITHIN: Duration = Duration::from_secs(60);
+const ANSWER_WITHIN: Duration = Duration::from_secs(45);
 
 /// Compares until the receiver of the problems is dropped.
 pub(super) fn start(port: &SitePort) -> watch::Receiver<Vec<OwnProblem>> {
@@ -36,7 +40,7 @@ pub(super) fn start(port: &SitePort) -> watch::Receiver<Vec<OwnProblem>> {
     receiver
 }
 
-/// The tickets whose start here is sure to fail.
+/// The tickets that this site is not ready for.
 pub(super) fn unready(problems: &[OwnProblem]) -> impl Iterator<Item = TicketName> {
     problems.iter().filter(|it| it.id == ProblemId::CannotAcquire).filter_map(|it| it.ticket.clone())
 }
@@ -47,28 +51,57 @@ async fn run(
     clients: PeerClients,
     problems: watch::Sender<Vec<OwnProblem>>,
 ) {
-    let (mut ledger, mut list_at) = (Ledger::default(), Instant::now());
+    let (mut ledger, mut references, mut list_at) =
+        (Ledger::default(), References::default(), Instant::now());
     let holder = |ticket: &TicketName| {
-        let (snapshot, me) = (handle.latest()?, shared.names.me());
-        snapshot
-            .holder(snapshot.tickets.get(ticket)?)
-            .filter(|site| *site != me && !shared.settings.get().excludes(ticket, me))
+        let snapshot = handle.latest()?;
+        snapshot.holder(snapshot.tickets.get(ticket)?).filter(|site| *site != shared.names.me())
     };
     while !problems.is_closed() {
         sleep(PAUSE).await;
+        let (settings, me) = (shared.settings.get(), shared.names.me());
         if Instant::now() >= list_at
-            && let Ok(Ok(tickets)) =
+            && let Ok(Ok(mut tickets)) =
                 timeout(WITHIN, facts::resources(&shared.configuration.get().local.fence_socket)).await
         {
+            tickets.retain(|it| !settings.excludes(it, me));
+            references.retain(|it| tickets.contains(it));
             ledger.track(tickets, Instant::now());
             list_at = Instant::now() + LIST_EVERY;
         }
-        if let Some((ticket, holder)) = ledger.next(Instant::now(), holder) {
-            let found = timeout(WITHIN, compare(&shared, &clients, &ticket, holder)).await;
-            let late = |_| Err(Unmade::Failed(format!("it takes more than {WITHIN:?}")));
-            ledger.record(&ticket, found.unwrap_or_else(late), Instant::now());
+        let site = shared.site();
+        let failing = site
+            .findings
+            .iter()
+            .filter(|it| matches!(it.id, ProblemId::ServiceDown | ProblemId::StartFailed));
+        let failing = BTreeSet::from_iter(
+            failing.filter_map(|it| Some(settings.dependencies.head(it.ticket.as_ref()?))),
+        );
+        let is_failing = |ticket: &TicketName| failing.contains(settings.dependencies.head(ticket));
+        if let Some(ticket) = ledger.next(Instant::now(), |it| holder(it).is_some(), is_failing) {
+            let is_other = |site: &MemberId| {
+                *site != me && settings.is_site(*site) && !settings.excludes(&ticket, *site)
+            };
+            let former = || {
+                references
+                    .site(&ticket)
+                    .into_iter()
+                    .chain(shared.names.all().map(|(id, _)| id))
+                    .find(is_other)
+            };
+            let holder = holder(&ticket);
+            let found = match holder.or_else(former) {
+                Some(other) => {
+                    let compare =
+                        compare(&shared, &clients, &mut references, &ticket, (other, holder.is_some()));
+                    let late = |_| Err(Unmade::Failed(format!("it takes more than {WITHIN:?}")));
+                    timeout(WITHIN, compare).await.unwrap_or_else(late)
+                }
+                None => Ok(Comparison { is_complete: true, ..Comparison::default() }),
+            };
+            ledger.record(&ticket, found, (holder.is_some(), is_failing(&ticket)), Instant::now());
         }
-        let current = ledger.problems(&shared.names.name(shared.names.me()));
+        let current = ledger.problems(&shared.names.name(me));
         problems.send_if_modified(|shown| std::mem::replace(shown, current) != *shown);
     }
 }
@@ -76,20 +109,37 @@ async fn run(
 async fn compare(
     shared: &Shared,
     clients: &PeerClients,
+    references: &mut References,
     ticket: &TicketName,
-    holder: MemberId,
-) -> Result<Vec<Difference>, Unmade> {
-    let theirs = match clients.of(holder).ok_or(Unmade::NoHolder)?.facts(ticket.as_str()).await {
-        Ok(report) => report,
-        Err(error) if error.is_not_found() || matches!(error, Error::Connect { .. }) => {
-            return Err(Unmade::NoHolder);
-        }
-        Err(error) => return Err(Unmade::Failed(format!("{}: {error}", shared.names.name(holder)))),
+    (other, is_holder): (MemberId, bool),
+) -> Result<Comparison, Unmade> {
+    let answer = match timeout(
+        ANSWER_WITHIN,
+        clients.of(other).ok_or(Unmade::NoFacts)?.facts(ticket.as_str()),
+    )
+    .await
+    {
+        Ok(Ok(report)) => Some(report),
+        Ok(Err(error)) if error.is_not_found() || matches!(error, Error::Connect { .. }) => None,
+        _ if !is_holder => None,
+        Ok(Err(error)) => return Err(Unmade::Failed(format!("{}: {error}", shared.names.name(other)))),
+        Err(_) => return Err(Unmade::Failed(format!("it takes more than {ANSWER_WITHIN:?}"))),
     };
-    let ours =
+    let theirs = references.complete(ticket, other, is_holder, answer).ok_or(Unmade::NoFacts)?;
+    let mut ours =
         own::report(shared, ticket.clone(), BTreeSet::from_iter(theirs.listening().map(|it| it.port())))
             .await
             .map_err(|error| Unmade::Failed(error.to_string()))?;
-    let (holder, standby) = (&shared.names.name(holder), &shared.names.name(shared.names.me()));
-    Ok(Pair { holder, standby, theirs: &theirs, ours: &ours }.differences())
+    if !is_holder {
+        // The service itself may hold its ports now.
+        let own = BTreeSet::from_iter(ours.listening().map(|it| it.to_string()));
+        for fact in ours.facts.values_mut() {
+            if let Fact::Taken { addresses } = fact {
+                addresses.retain(|address, _| !own.contains(address));
+            }
+        }
+    }
+    let (holder, standby) = (&shared.names.name(other), &shared.names.name(shared.names.me()));
+    let differences = Pair { holder, standby, theirs: &theirs, ours: &ours }.differences();
+    Ok(Comparison { differences, is_complete: ours.is_complete(), named_elsewhere: theirs.named })
 }

@@ -117,11 +117,7 @@ impl FenceFindings {
             if ticket.as_ref().is_some_and(|ticket| dependencies.leader(ticket).is_some()) {
                 problem.text = problem.text.replace(fenced::Finding::HANDS_OVER, "restarts the service");
             }
-            Some(OwnProblem {
-                handover_after_ms: found.failover_after_ms,
-                fails_start: found.fails_start,
-                ..problem
-            })
+            Some(OwnProblem { handover_after_ms: found.failover_after_ms, ..problem })
         });
         silence.into_iter().chain(found).collect()
     }

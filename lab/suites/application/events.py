@@ -30,9 +30,13 @@ STOP_DELAY_S = 2
 LASTING_S = 270
 LARGE_UPLOAD = f"{UPLOADS}/video"
 MISTAKE = "/etc/apache2/conf-enabled/mistake.conf"
-PLANNED = Figures(longest_wait_s=START_S, longest_request_s=GIVES_UP_S, longest_slow_request_s=GIVES_UP_S)
+PLANNED = Figures(longest_wait_s=START_S, longest_request_s=GIVES_UP_S, longest_slow_request_s=GIVES_UP_S, messages=math.inf)
+# A move pages nobody.
+MOVE = PLANNED._replace(messages=0)
 # No member can know of a fault before some heartbeats or a status check have failed.
-UNPLANNED = Figures(math.inf, FAILOVER_S + START_S, health_wrong_s=10, longest_request_s=math.inf, longest_slow_request_s=math.inf)
+UNPLANNED = Figures(
+    math.inf, FAILOVER_S + START_S, health_wrong_s=10, longest_request_s=math.inf, longest_slow_request_s=math.inf, messages=math.inf
+)
 # Files are copied asynchronously, so the last uploads may be lost: three clients make 45 in the 30 s of `max-lag`.
 # The site that has them keeps them for an operator.
 CRASH = UNPLANNED._replace(lost_uploads=45, kept_copies=1)
@@ -319,12 +323,12 @@ BLACKOUTS = {
     for order in itertools.permutations(ROLES)
 }
 EVENTS = {
-    "move": Event(move_cleanly, PLANNED),
-    "quick-move": Event(move_quickly, PLANNED),
+    "move": Event(move_cleanly, MOVE),
+    "quick-move": Event(move_quickly, MOVE),
     # Sitegate cannot know that the load balancer has been told to hold requests back.
     "restart-in-place": Event(restart_in_place, PLANNED._replace(health_wrong_s=math.inf)),
-    "move-large-upload": Event(move_with_large_upload, PLANNED),
-    "move-dirty-buffers": Event(move_with_dirty_buffers, PLANNED),
+    "move-large-upload": Event(move_with_large_upload, MOVE),
+    "move-dirty-buffers": Event(move_with_dirty_buffers, MOVE),
     "reboot-holder": Event(lambda wiki, holder, _: reboot(wiki, holder), PLANNED),
     "reboot-standby": Event(lambda wiki, _, standby: reboot(wiki, standby), PLANNED),
     "reboot-arbitrator": Event(lambda wiki, *_: reboot(wiki, wiki.lab.tiebreak), PLANNED),

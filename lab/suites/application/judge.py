@@ -5,6 +5,8 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from lab.suites.application.messages import Message, Span, missed_pages, untrue_ends
+
 OK, CRITICAL = 0, 2
 # So long without an acknowledgement is an outage, even if no request fails.
 STALL_S = 3
@@ -39,6 +41,8 @@ class Record:
     acts: list[str] = field(default_factory=list)
     # The diverged data that is left once the pair is whole again.
     kept: list[str] = field(default_factory=list)
+    # Without duplicates.
+    messages: list[Message] = field(default_factory=list)
 
 
 class Figures(NamedTuple):
@@ -54,6 +58,9 @@ class Figures(NamedTuple):
     kept_copies: float = 0
     longest_request_s: float = 0
     longest_slow_request_s: float = 0
+    messages: float = 0
+    missed_pages: float = 0
+    untrue_ends: float = 0
 
 
 def is_served(requests: Sequence[Request], users: Collection[str], since: float) -> bool:
@@ -89,7 +96,16 @@ def measure(record: Record) -> Figures:
         kept_copies=len(record.kept),
         longest_request_s=longest(quick),
         longest_slow_request_s=longest(slow),
+        messages=len(record.messages),
+        missed_pages=missed_pages(record.messages, outages, without_target(record.health)),
+        untrue_ends=untrue_ends(record.messages, outages),
     )
+
+
+def without_target(health: Sequence[Health]) -> list[Span]:
+    """When `health` has said that nothing could fail over."""
+    runs = itertools.groupby(health, lambda it: "no site could take" in it.text or "cannot fail over" in it.text)
+    return [(polls[0].answered, polls[-1].asked) for lacks, run in runs if lacks and (polls := list(run))]
 
 
 def longest(requests: Sequence[Request]) -> float:

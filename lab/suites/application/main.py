@@ -19,6 +19,7 @@ from lab.suites.application.wiki import Wiki
 EVENTS = events.EVENTS | procedures.PROCEDURES | two_faults.EVENTS
 HEADINGS = ("Failed requests", "Longest wait, s", "Lost edits", "Lost uploads", "Resets", "Operator's acts", "`health` wrong, s", "Kept")
 HEADINGS_OF_REQUESTS = ("Longest request, s", "Of 5 s")
+HEADINGS_OF_MESSAGES = ("Messages", "Missed pages", "Untrue ends")
 
 
 def play(wiki: Wiki, name: str, kept: Path) -> Figures:
@@ -28,7 +29,10 @@ def play(wiki: Wiki, name: str, kept: Path) -> Figures:
         EVENTS[name].happen(wiki, *wiki.holder_and_standby())
         wiki.restore_service()
         wiki.restore_standby()
+        wiki.receiver.await_ends(record.messages)
     kept.write_text(json.dumps(asdict(record), default=sorted))
+    for message in record.messages:
+        wiki.say(f"  message from {message.sender}: {message.text}")
     return measure(record)
 
 
@@ -39,6 +43,7 @@ def inside(options: Namespace, ground: Path, say: Say) -> Verdict:
         with scene.setting():
             set_up.install(wiki)
         set_up.protect(wiki)
+        wiki.receiver.start()
         wiki.start_clients()
         for number in range(1, options.runs + 1):
             for name in options.events:
@@ -64,7 +69,7 @@ def inside(options: Namespace, ground: Path, say: Say) -> Verdict:
 
 
 def table(rows: list[dict[str, Any]]) -> str:
-    head = ("Event", *HEADINGS, *HEADINGS_OF_REQUESTS, "Result")
+    head = ("Event", *HEADINGS, *HEADINGS_OF_REQUESTS, *HEADINGS_OF_MESSAGES, "Result")
     lines = [head, ["---"] * len(head), *([str(cell) for cell in row.values()] for row in rows)]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     return "\n".join(f"| {' | '.join(map(str.ljust, line, widths))} |" for line in lines)

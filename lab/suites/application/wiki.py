@@ -22,6 +22,7 @@ from lab.rig.machine import until
 from lab.rig.ready import is_ready
 from lab.suites.application.databases import DATABASES
 from lab.suites.application.judge import SLOW_USER, Health, Record, Request, is_served
+from lab.suites.application.receiver import Receiver
 
 UPLOADS = "/var/lib/mediawiki/images"
 PAGE = "http://127.0.0.1/mediawiki/index.php?title=Main_Page&action=raw"
@@ -49,6 +50,7 @@ class Wiki:
         self.record = Record()
         self.switched_off: set[Host] = set()
         self.lost: set[str] = set()
+        self.receiver = Receiver(self.lab, self.switched_off)
 
     def shell(self, host: Host, line: str) -> None:
         host.run("sh", "-ec", line, timeout=self.patience_s)
@@ -119,7 +121,7 @@ class Wiki:
         record = self.record = Record()
         began, is_over = time.monotonic(), threading.Event()
         with ThreadPoolExecutor() as pool:
-            watchers = [pool.submit(watch, is_over) for watch in (self.poll_health, self.boot_reset_hosts)]
+            watchers = [pool.submit(watch, is_over) for watch in (self.poll_health, self.poll_messages, self.boot_reset_hosts)]
             try:
                 yield record
             finally:
@@ -142,6 +144,10 @@ class Wiki:
             with contextlib.suppress(RuntimeError, subprocess.TimeoutExpired):
                 asked, done = time.monotonic(), host.run("sitegate", "health", check=False)
                 self.record.health.append(Health(asked, time.monotonic(), done.returncode, done.stdout.partition("|")[0].strip()))
+
+    def poll_messages(self, is_over: threading.Event) -> None:
+        while not is_over.wait(1):
+            self.record.messages += self.receiver.news()
 
     # Power.
 

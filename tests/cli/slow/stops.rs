@@ -129,7 +129,7 @@ fn a_move_ends_with_the_downtime_of_its_group() {
 }
 
 #[test]
-fn force_stops_nothing_for_a_start_that_is_sure_to_fail() {
+fn force_warns_of_a_start_that_may_fail() {
     let tickets = TICKETS.to_owned() + "[ticket.web]\nwith = \"db\"\ncritical = true\n";
     let formation = Formation::start_with(Setup { tickets, ..Setup::default() });
     formation.ok("paris", "grant web --site paris --wait-started");
@@ -150,8 +150,9 @@ fn force_stops_nothing_for_a_start_that_is_sure_to_fail() {
         formation.ok("lyon", "reload");
         fs::remove_file(&program).unwrap();
         formation.wait_for_warning("paris", &format!("lyon could not start {ticket}"));
-        formation.fails("paris", "move db --to lyon --force", 1, &["nothing was stopped", "lyon/start"]);
-        formation.fails("paris", "move db --to lyon --force --dry-run", 1, &["sure to fail"]);
+        formation.fails("paris", "move db --to lyon", 1, &["not ready"]);
+        let said = formation.ok("paris", "move db --to lyon --force --dry-run");
+        assert!(said.contains("lyon/start"), "{said}");
         assert_eq!(formation.db("paris"), held);
     }
 }

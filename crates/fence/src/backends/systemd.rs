@@ -25,6 +25,7 @@ mod inspect;
 mod ledger;
 mod manager;
 mod members;
+mod needs;
 mod properties;
 mod shutdown;
 mod signals;

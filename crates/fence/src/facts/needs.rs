@@ -6,12 +6,12 @@ use std::process::Stdio;
 
 use sitegate_backend::Fact;
 use sitegate_host::spawn::inspect;
-use sitegate_host::user::{User, UserError};
+use sitegate_host::user::{User, UserError, has_group};
 
 use crate::helper;
 
 /// Files here are made at run time, so a standby need not have them.
-const VOLATILE: [&str; 5] = ["/run", "/var/run", "/tmp", "/var/tmp", "/dev"];
+const VOLATILE: [&str; 7] = ["/run", "/var/run", "/tmp", "/var/tmp", "/dev", "/proc", "/sys"];
 
 type Need = Option<(String, Fact)>;
 
@@ -20,7 +20,17 @@ pub(crate) fn user(name: &str, is_vital: bool) -> Need {
     let lack = is_missing.then(|| format!("the user {name} is missing; create it"));
     // A number needs no account.
     name.contains(|c: char| !c.is_ascii_digit())
-        .then(|| (format!("user {name}"), Fact::Need { lack, mount: String::new(), is_vital }))
+        .then(|| (format!("user {name}"), fact(lack, String::new(), is_vital)))
+}
+
+pub(crate) fn group(name: &str) -> Need {
+    let lack = (!has_group(name)).then(|| format!("the group {name} is missing; create it"));
+    name.contains(|c: char| !c.is_ascii_digit())
+        .then(|| (format!("group {name}"), fact(lack, String::new(), false)))
+}
+
+fn fact(lack: Option<String>, mount: String, is_vital: bool) -> Fact {
+    if is_vital { Fact::Need { lack, mount, is_vital } } else { Fact::Used { lack, mount } }
 }
 
 /// `what` is the kind of file, such as "directory".
@@ -44,7 +54,7 @@ pub(crate) fn program(name: &str, is_vital: bool) -> Need {
 fn at(name: &str, lack: Option<String>, is_vital: bool) -> Need {
     let path = resolved(name.as_ref());
     let tables = ["/proc/self/mounts", "/etc/fstab"].map(|file| fs::read_to_string(file).unwrap_or_default());
-    let fact = Fact::Need { lack, mount: mount_of(&path, &tables.join("\n")), is_vital };
+    let fact = fact(lack, mount_of(&path, &tables.join("\n")), is_vital);
     VOLATILE.iter().all(|it| !path.starts_with(it)).then(|| (name.to_owned(), fact))
 }
 

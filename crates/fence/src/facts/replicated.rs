@@ -5,12 +5,15 @@ use std::path::{Path, PathBuf};
 
 use sitegate_backend::{Fact, Facts};
 
-/// `facts` without the hazards of data that is in one of the `replicated` directories.
+/// `facts` without those about data that is in one of the `replicated` directories.
 pub(crate) fn leave_out(mut facts: Facts, replicated: &BTreeSet<PathBuf>) -> Facts {
     let replicated = Vec::from_iter(replicated.iter().map(|it| resolved(it)));
-    facts.retain(|_, fact| {
-        let Fact::Hazard { path: Some(path), .. } = fact else { return true };
-        let path = resolved(path);
+    facts.retain(|name, fact| {
+        let path = match fact {
+            Fact::Hazard { path: Some(path), .. } => resolved(path),
+            Fact::Used { .. } if name.starts_with('/') => resolved(name.as_ref()),
+            _ => return true,
+        };
         !replicated.iter().any(|it| path.starts_with(it))
     });
     facts

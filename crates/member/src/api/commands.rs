@@ -113,10 +113,8 @@ pub(super) async fn give(
     lines.keep_alive_if_asked(&headers);
     let all: Vec<&Command> =
         if many.is_empty() { vec![&command] } else { many.iter().map(|(_, it)| it).collect() };
-    let forced = forced::ask_target(&api, &asked, &all).await?;
-    let caller = Caller { overrides_unready: matches!(forced, Ok(true)), ..caller };
-    let doomed = forced.err();
-    if let Some(refusal) = unmanaged::before(&api, &asked, &all, (&caller, until)).await?.or(doomed) {
+    let caller = Caller { overrides_unready: forced::ask_target(&api, &asked, &all).await?, ..caller };
+    if let Some(refusal) = unmanaged::before(&api, &asked, &all, (&caller, until)).await? {
         lines.write(&refusal).await;
         return Ok(response);
     }

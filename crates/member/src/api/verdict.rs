@@ -99,19 +99,6 @@ pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVer
         if !is_new_site || ticket.view.local.is_none() {
             continue;
         }
-        if asked.force && asked.command == Kind::Move && snapshot.holder(ticket).is_some() {
-            // The group would come straight back if a critical follower failed.
-            let is_held =
-                |it: &TicketName| snapshot.ticket(it).is_some_and(|it| it.ownership.held().is_some());
-            let critical = settings.dependencies.critical_followers(name);
-            let is_needed = |it: &TicketName| it == name || (critical.contains(it) && is_held(it));
-            let mut fatal = facts.findings.iter().filter(|it| it.fails_start);
-            if let Some(finding) = fatal.find(|it| it.ticket.as_ref().is_some_and(is_needed)) {
-                verdict.refusals.push(sure_to_fail(&finding.text).of_ticket(name));
-                verdict.sure_to_fail.get_or_insert_with(|| finding.text.clone());
-                continue;
-            }
-        }
         let has_check = settings.local.get(name).is_some_and(|local| local.check.is_some());
         let is_final = |why: &TicketRefusal| match why {
             // A grant or a move ends the rest that follows a failed health check.
@@ -142,15 +129,6 @@ pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVer
         }
     }
     Ok(verdict)
-}
-
-/// The refusal of a forced move whose start is sure to fail for this reason.
-pub(super) fn sure_to_fail(why: &str) -> Progress {
-    Progress::Refused {
-        code: RefusalCode::Unwilling,
-        text: format!("nothing was stopped, because the start is sure to fail: {why}"),
-        hint: "repair that first; --force does not override it".into(),
-    }
 }
 
 /// Starts the `before-acquire` check of `ticket`; `None` if the site has no room for another.

@@ -15,10 +15,12 @@ const CRITICAL_AFTER_MS: u64 = 1000;
 const WARNING_AFTER_MS: u64 = 10_000;
 /// How long an incident outlasts its last problem, in ms: a recovery passes through several.
 const LINGER_MS: u64 = 10_000;
-/// After so long as a warning, in ms, an incident is announced again if it becomes critical.
+/// After it has been better for so long, in ms, an incident is announced again if it gets worse.
 const CALM_AFTER_MS: u64 = 30_000;
 /// How long problems count as the aftermath of a cause that has ended, in ms. Then they are incidents of their own.
 const AFTERMATH_MS: u64 = 300_000;
+/// How many ids an incident remembers.
+const IDS_MAX: usize = 16;
 
 /// The open incidents, oldest first. Call [`Alarms::update`] after each change of the problems, and regularly while any is open.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -39,6 +41,12 @@ struct Alarm {
     seen_ms: u64,
     /// Since when it has been critical without an announcement of that.
     critical_since_ms: Option<u64>,
+    /// Since when it has cost the last failover target without an announcement of that.
+    #[serde(default)]
+    unprotected_since_ms: Option<u64>,
+    /// Whether its cause was last seen before the member that reports it went away.
+    #[serde(default)]
+    is_unobserved: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -49,6 +57,12 @@ struct Announced {
     id: String,
     /// When it was last critical, if that has been announced.
     critical_ms: Option<u64>,
+    /// When it was last critical or had no failover target, if either has been announced.
+    #[serde(default)]
+    unprotected_ms: Option<u64>,
+    /// The ids of its first announcements of each cause and severity.
+    #[serde(default)]
+    ids: BTreeSet<String>,
 }
 
 impl Alarms {
@@ -74,11 +88,18 @@ impl Alarms {
     ) -> Vec<Event> {
         let mut events = Vec::new();
         for alarm in &mut self.0 {
+            // A member that has restarted finds its problems again, as new occurrences.
+            if let Some(again) = problems.iter().find(|it| alarm.is_unobserved && it.text == alarm.cause.text)
+            {
+                alarm.cause.occurrence.clone_from(&again.occurrence);
+            }
             if problems.iter().any(|it| alarm.has_cause(it)) {
-                alarm.cause_seen_ms = now_ms;
+                (alarm.cause_seen_ms, alarm.is_unobserved) = (now_ms, false);
             }
         }
-        let is_stale = |it: &mut Alarm| now_ms.saturating_sub(it.cause_seen_ms) >= AFTERMATH_MS;
+        let is_stale = |it: &mut Alarm| {
+            now_ms.saturating_sub(it.cause_seen_ms) >= AFTERMATH_MS && !it.has_outage(problems)
+        };
         events.extend(self.0.extract_if(.., is_stale).filter_map(|it| it.end(it.cause_seen_ms, now_ms)));
         let causes = Cause::all(problems);
         let mut assigned = vec![Vec::new(); self.0.len()];
@@ -104,7 +125,7 @@ impl Alarms {
         self.0.retain_mut(|alarm| {
             let causes = assigned.next().unwrap_or_default();
             events.extend(alarm.follow(&causes, impact, now_ms));
-            let lingers = alarm.announced.is_some() && now_ms.saturating_sub(alarm.seen_ms) < LINGER_MS;
+            let lingers = alarm.lingers(problems, now_ms);
             let is_open = !causes.is_empty() || lingers;
             events.extend(alarm.end(alarm.seen_ms, now_ms).filter(|_| !is_open));
             is_open
@@ -124,6 +145,8 @@ impl Alarm {
             cause_seen_ms: now_ms,
             seen_ms: now_ms,
             critical_since_ms: None,
+            unprotected_since_ms: None,
+            is_unobserved: false,
         }
     }
 
@@ -132,13 +155,37 @@ impl Alarm {
             || (problem.id.is_absence() && self.cause.id.is_absence() && problem.member == self.cause.member)
     }
 
+    fn has_outage(&self, problems: &[Problem]) -> bool {
+        problems
+            .iter()
+            .any(|it| it.id.is_outage() && it.ticket.as_ref().is_some_and(|it| self.tickets.contains(it)))
+    }
+
+    /// Whether the incident stays open without a problem of its own. Nothing is resolved while its tickets are down, or
+    /// because the member that knows of it is gone.
+    fn lingers(&mut self, problems: &[Problem], now_ms: u64) -> bool {
+        let Problem { id, member, .. } = &self.cause;
+        let is_witness_absent = !id.is_absence()
+            && !id.is_outage()
+            && problems.iter().any(|it| it.id.is_absence() && it.member == *member);
+        if is_witness_absent {
+            (self.cause_seen_ms, self.is_unobserved) = (now_ms, true);
+        }
+        if is_witness_absent || self.has_outage(problems) {
+            self.seen_ms = now_ms;
+        }
+        // A site that has restarted needs minutes to name a difference again.
+        let awaits_comparison = self.is_unobserved && *id == ProblemId::SitesDiffer;
+        self.announced.is_some() && (awaits_comparison || now_ms.saturating_sub(self.seen_ms) < LINGER_MS)
+    }
+
     fn shares(&self, cause: &Cause<'_>) -> bool {
         cause.problems().any(|it| self.has_cause(it) || self.occurrences.contains(&it.occurrence))
     }
 
     /// Whether `next` is a step of the recovery from this incident, whose own cause has ended.
     fn has_aftermath(&self, next: &Cause<'_>, now_ms: u64) -> bool {
-        let Problem { id, member, ticket, .. } = next.problem;
+        let Problem { id, member, ticket, text, .. } = next.problem;
         let is_recovery = matches!(
             id,
             ProblemId::MemberRestarted
@@ -149,10 +196,14 @@ impl Alarm {
                 | ProblemId::NoFailoverTarget
                 | ProblemId::PostgresDegraded
                 | ProblemId::ReplicaDegraded
-        );
+        ) || (*id == ProblemId::ServiceDown
+            && self.announced.as_ref().is_some_and(|it| it.critical_ms.is_some()));
+        let is_apart = id.is_about_kept_data(text)
+            || self.cause.id == ProblemId::SitesDiffer
+            || self.cause.id.is_about_kept_data(&self.cause.text);
         let is_related = (member.is_some() && *member == self.cause.member)
             || ticket.as_ref().is_some_and(|it| self.tickets.contains(it));
-        self.announced.is_some() && self.cause_seen_ms < now_ms && is_recovery && is_related
+        self.announced.is_some() && self.cause_seen_ms < now_ms && is_recovery && is_related && !is_apart
     }
 
     /// Takes the incident's current `causes`, the most urgent first. Returns its announcement, if one is due.
@@ -162,40 +213,72 @@ impl Alarm {
         self.seen_ms = now_ms;
         self.occurrences = problems().map(|it| it.occurrence.clone()).collect();
         self.tickets.extend(problems().filter_map(|it| it.ticket.clone()));
-        let is_critical = *first.severity() != Severity::Warning;
-        let mut is_known = false;
-        if let Some(Announced { critical_ms, .. }) = &mut self.announced {
-            critical_ms.take_if(|at| !is_critical && now_ms.saturating_sub(*at) >= CALM_AFTER_MS);
-            *critical_ms = critical_ms.map(|at| if is_critical { now_ms } else { at });
-            is_known = !is_critical || critical_ms.is_some();
+        let critical = first.problems().find(|it| it.severity != Severity::Warning);
+        let unprotected = problems().find(|it| it.id == ProblemId::NoFailoverTarget);
+        let (mut knows_critical, mut knows_unprotected) = (false, false);
+        if let Some(Announced { critical_ms, unprotected_ms, .. }) = &mut self.announced {
+            knows_critical = is_still_known(critical_ms, critical.is_some(), now_ms);
+            knows_unprotected = is_still_known(unprotected_ms, critical.or(unprotected).is_some(), now_ms);
         }
-        self.critical_since_ms = (is_critical && !is_known).then(|| self.critical_since_ms.unwrap_or(now_ms));
-        if is_known {
-            return None;
-        }
-        (self.cause, self.cause_seen_ms) = (first.problem.clone(), now_ms);
-        let (since_ms, wait_ms) = self
-            .critical_since_ms
-            .map_or((self.began_ms, WARNING_AFTER_MS), |since| (since, CRITICAL_AFTER_MS));
+        let since = |since: Option<u64>, is_news: bool| is_news.then(|| since.unwrap_or(now_ms));
+        self.critical_since_ms = since(self.critical_since_ms, critical.is_some() && !knows_critical);
+        self.unprotected_since_ms =
+            since(self.unprotected_since_ms, unprotected.is_some() && !knows_unprotected && !knows_critical);
+        let (since_ms, wait_ms) = match (self.critical_since_ms, &self.announced) {
+            (Some(since_ms), _) => (since_ms, CRITICAL_AFTER_MS),
+            (None, None) => (self.began_ms, WARNING_AFTER_MS),
+            (None, Some(_)) => (self.unprotected_since_ms?, WARNING_AFTER_MS),
+        };
         // The difference, so that a clock that is set back delays nothing.
-        (now_ms.abs_diff(since_ms) >= wait_ms).then(|| self.announce(first.severity(), impact, now_ms))
+        let is_due = now_ms.abs_diff(since_ms) >= wait_ms;
+        if is_due || self.announced.is_none() {
+            (self.cause, self.cause_seen_ms) = (first.problem.clone(), now_ms);
+        }
+        is_due.then(|| self.announce(first.severity(), critical.or(unprotected), impact, now_ms))
     }
 
-    fn announce(&mut self, severity: &Severity, impact: Option<&Impact>, now_ms: u64) -> Event {
+    /// `worst` is its problem that is critical, or else the one about the failover target.
+    fn announce(
+        &mut self,
+        severity: &Severity,
+        worst: Option<&Problem>,
+        impact: Option<&Impact>,
+        now_ms: u64,
+    ) -> Event {
         let own = key(&self.cause);
-        let key = self.announced.take().map_or_else(|| own.clone(), |it| it.key);
-        let id = if key == own {
-            format!("{severity}:incident:{key}")
+        let (first, mut ids) =
+            self.announced.take().map_or_else(|| (own.clone(), BTreeSet::new()), |it| (it.key, it.ids));
+        let mut id = if first == own {
+            format!("{severity}:incident:{first}")
         } else {
-            format!("{severity}:incident:{key}:{own}")
+            format!("{severity}:incident:{first}:{own}")
         };
+        // Receivers drop an id that they know.
+        if !ids.insert(id.clone())
+            && let Some(worst) = worst
+        {
+            id = format!("{id}:{}", key(worst));
+        }
+        if ids.len() > IDS_MAX {
+            ids.pop_last();
+        }
         let critical_ms = self.critical_since_ms.take().map(|_| now_ms);
-        self.announced = Some(Announced { key, id: id.clone(), critical_ms });
+        self.unprotected_since_ms = None;
+        self.announced = Some(Announced {
+            key: first,
+            id: id.clone(),
+            critical_ms,
+            unprotected_ms: worst.map(|_| now_ms),
+            ids,
+        });
+        let unprotected =
+            worst.filter(|it| critical_ms.is_none() && it.id != self.cause.id).map(Problem::headline);
         // The impact is that of all problems, so it would mislead beside a mere warning.
         let Impact { outage, loss, next } =
             impact.filter(|_| critical_ms.is_some()).cloned().unwrap_or_default();
         let clauses = [
             Some(format!("{severity}: {}", self.cause.text)),
+            unprotected,
             outage,
             loss,
             next.map(|it| format!("next: {it}")),
@@ -225,6 +308,13 @@ impl Alarm {
             ..Event::new(id, time::format(now_ms), kind, text)
         }
     }
+}
+
+/// Whether people still know of a state that was last seen at `seen_ms` after its announcement, and now `holds` or not.
+fn is_still_known(seen_ms: &mut Option<u64>, holds: bool, now_ms: u64) -> bool {
+    seen_ms.take_if(|at| !holds && now_ms.saturating_sub(*at) >= CALM_AFTER_MS);
+    *seen_ms = seen_ms.map(|at| if holds { now_ms } else { at });
+    seen_ms.is_some()
 }
 
 #[cfg(test)]

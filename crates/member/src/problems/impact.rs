@@ -21,10 +21,14 @@ pub(crate) struct Situation<'s> {
 impl Situation<'_> {
     pub(crate) fn impact(&self, now: Timestamp) -> Impact {
         let unprotected = || {
+            // During an outage, only the tickets that are down matter.
+            let outages = || self.problems.iter().filter(|it| it.id.is_outage());
+            let matters =
+                |it: &Problem| outages().next().is_none() || outages().any(|down| down.ticket == it.ticket);
             let problem = self
                 .problems
                 .iter()
-                .find(|it| it.id == ProblemId::NoFailoverTarget && it.caused_by.is_some())?;
+                .find(|it| it.id == ProblemId::NoFailoverTarget && it.caused_by.is_some() && matters(it))?;
             Some(format!("{} cannot fail over until the cause is repaired", problem.ticket.as_ref()?))
         };
         let next = next_step(self.tickets, self.problems, now).or_else(unprotected);

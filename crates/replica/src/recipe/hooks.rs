@@ -191,12 +191,15 @@ pub(super) async fn test(server: &Server) -> Result<String> {
 /// The recipe's facts. A server that is down or has no copy yet has its own problem.
 pub(super) async fn facts(server: &Server) -> Result<Facts> {
     let recipe = &server.recipe;
-    if !recipe.has("facts", QUICK).await? || server.data_set()?.is_none() {
+    if !recipe.has("facts", QUICK).await? {
         return Ok(Facts::new());
+    }
+    if server.data_set()?.is_none() {
+        return Ok(Fact::unanswered());
     }
     let printed = match recipe.run("facts", &[], QUICK).await {
         Err(_) if matches!(recipe.role(QUICK).await, Ok(Role::Stopped | Role::Held)) => {
-            return Ok(Facts::new());
+            return Ok(Fact::unanswered());
         }
         printed => printed?,
     };

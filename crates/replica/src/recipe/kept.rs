@@ -4,6 +4,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use sitegate_api::postgres::KEPT_ADVICE;
+
 use crate::product::kept_problem;
 
 /// The folder of a kept directory with the files that the verb `restore` brings back.
@@ -40,7 +42,7 @@ pub(super) fn problem(path: &Path, ticket: impl FnOnce() -> String) -> String {
     }
     let ticket = ticket();
     format!(
-        "{place} has files that the primary lacks; run `sitegate replica restore {ticket}`, save what else you need, and delete it"
+        "{place} has files that the primary lacks; run `sitegate replica restore {ticket}`, save what else {KEPT_ADVICE}"
     )
 }
 

@@ -100,7 +100,7 @@ impl Product for Server {
 
     fn surroundings(&self) -> Surroundings {
         let ticket = || Instance::published(&self.directory).map(|it| it.pair.ticket).unwrap_or_default();
-        let kept = self.kept().first().map(|path| kept::problem(path, ticket));
+        let kept = self.kept().first().map(|path| (path.clone(), kept::problem(path, ticket)));
         Surroundings { grave: self.disks().lack_of_room(), lasting: None, kept }
     }
 

@@ -16,6 +16,7 @@ const VALUE_CHARS_MAX: usize = 80;
 pub(super) enum Effect {
     /// The standby runs a part of the service already.
     RunsTwice,
+    /// The start lacks something that only a step before it could still provide.
     Fails,
     /// The start may succeed, but with another version of the service.
     RunsOtherImage,
@@ -98,15 +99,29 @@ impl Pair<'_> {
                 }))
             }
             (Some(Fact::Rules { lines: theirs, .. }), Some(Fact::Rules { lines: ours, cure })) => {
+                // Several facts may be about one file.
+                let name = name.split_once(" (").map_or(name, |(file, _)| file);
                 Vec::from_iter(
                     self.of_rules(theirs, ours).map(|how| differs(name, format!("{name} has {how}; {cure}"))),
                 )
             }
+            (Some(Fact::Made), _) => Vec::new(),
             // The holder runs without it too, or has it on a volume that may come with the ticket.
-            (Some(Fact::Need { lack, mount: theirs, .. }), Some(Fact::Need { mount, .. }))
-                if lack.is_some() || theirs.len() > mount.len() =>
-            {
-                Vec::new()
+            (
+                Some(Fact::Need { lack, mount: theirs, .. } | Fact::Used { lack, mount: theirs }),
+                Some(Fact::Need { mount, .. } | Fact::Used { mount, .. }),
+            ) if lack.is_some() || theirs.len() > mount.len() => Vec::new(),
+            (Some(_), Some(Fact::Used { lack: Some(lack), .. })) => {
+                vec![Difference {
+                    effect: Effect::LikelyFails,
+                    ..differs(name, format!("unlike at {holder}, {lack}"))
+                }]
+            }
+            (theirs, Some(Fact::Libraries { failed, .. })) => {
+                let lacks =
+                    |it| matches!(theirs, Some(Fact::Libraries { installed, .. }) if !installed.contains(it));
+                let only_here = failed.iter().filter(|(library, _)| !lacks(*library));
+                only_here.map(|(_, (name, text))| differs(name, format!("at {standby}, {text}"))).collect()
             }
             (theirs, Some(Fact::Need { lack: Some(lack), is_vital, .. })) => {
                 let effect = match (is_vital, theirs) {
@@ -289,13 +304,34 @@ mod tests {
     }
 
     #[test]
-    fn start_is_sure_to_fail_only_without_what_the_holder_has_on_the_same_volume() {
+    fn start_fails_only_without_what_the_holder_has_on_the_same_volume() {
         let need = |lack: Option<&str>, mount, is_vital| json!({"kind": "need", "lack": lack, "mount": mount, "is_vital": is_vital});
         let missing = |is_vital| need(Some("it is missing"), "", is_vital);
         assert_eq!(compared(need(None, "", true), missing(true)), "Fails x: unlike at paris, it is missing");
         assert!(compared(need(None, "", false), missing(false)).starts_with("Differs"));
         assert_eq!(compared(need(None, "/srv/drbd", true), missing(true)), "");
         assert_eq!(compared(missing(true), missing(true)), "");
+    }
+
+    #[test]
+    fn what_a_unit_names_counts_only_if_the_holder_has_it_and_has_not_made_it() {
+        let used = |lack: Option<&str>| json!({"kind": "used", "lack": lack, "mount": ""});
+        assert!(compared(used(None), used(Some("gone"))).starts_with("LikelyFails"));
+        assert_eq!(compared(used(Some("gone")), used(Some("gone"))), "");
+        let vital = json!({"kind": "need", "lack": "gone", "mount": "", "is_vital": true});
+        assert_eq!(compared(json!({"kind": "made"}), vital), "");
+    }
+
+    #[test]
+    fn extension_that_both_sites_lack_is_no_difference() {
+        let libraries =
+            |installed, failed| json!({"kind": "libraries", "installed": [installed], "failed": failed});
+        let ours = libraries("plpgsql", json!({"postgis": ["database shop", "it fails"]}));
+        assert_eq!(
+            compared(libraries("postgis", json!({})), ours.clone()),
+            "Differs database shop: at lyon, it fails"
+        );
+        assert_eq!(compared(libraries("plpgsql", json!({})), ours), "");
     }
 
     #[test]

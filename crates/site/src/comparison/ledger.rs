@@ -15,8 +15,6 @@ use super::differences::{Difference, Effect};
 const EVERY: Duration = Duration::from_secs(15);
 /// A rolling deploy may take so long.
 const DEPLOY_TAKES: Duration = Duration::from_secs(230);
-/// A result outlasts a restart of the holder's daemon.
-const VALID_FOR: Duration = Duration::from_secs(45);
 /// This leaves room in a problem for the line that accepts it.
 const TEXT_CHARS_MAX: usize = 300;
 /// How many tickets one turn looks at to find one that is due.
@@ -35,15 +33,33 @@ pub(super) struct Ledger {
 }
 
 struct Open {
-    seen_at: Instant,
-    /// Each with when it was first seen.
-    differences: Vec<(Difference, Instant)>,
+    /// Whether another site holds the ticket.
+    is_standby: bool,
+    findings: Vec<Finding>,
+}
+
+struct Finding {
+    difference: Difference,
+    /// When it was first seen.
+    since: Instant,
+    /// Whether it has become a problem. It stays one until a comparison disproves it.
+    is_shown: bool,
+}
+
+/// The result of a comparison.
+#[derive(Default)]
+pub(super) struct Comparison {
+    pub(super) differences: Vec<Difference>,
+    /// Whether this site has had all its facts, so that a difference that is not listed has ended.
+    pub(super) is_complete: bool,
+    /// The differences that are problems of the other site.
+    pub(super) named_elsewhere: BTreeSet<String>,
 }
 
 /// Why a comparison was not made.
 pub(super) enum Unmade {
-    /// The holder has an older release, or is down, which is a problem of its own.
-    NoHolder,
+    /// The other site has an older release, or has not been up, which is a problem of its own.
+    NoFacts,
     Failed(String),
 }
 
@@ -61,99 +77,114 @@ impl Ledger {
             .collect();
     }
 
-    /// The next ticket that another site holds, with that `holder`. The differences of all other tickets end.
-    pub(super) fn next<H>(
+    /// The next ticket to compare: one that another site holds, that has findings, or whose service fails here.
+    pub(super) fn next(
         &mut self,
         now: Instant,
-        holder: impl Fn(&TicketName) -> Option<H>,
-    ) -> Option<(TicketName, H)> {
-        self.open.retain(|ticket, _| holder(ticket).is_some());
+        is_standby: impl Fn(&TicketName) -> bool,
+        is_failing: impl Fn(&TicketName) -> bool,
+    ) -> Option<TicketName> {
+        self.open.retain(|ticket, open| {
+            open.is_standby = is_standby(ticket);
+            // A move is a step of many a deploy, whose time begins again then.
+            open.findings
+                .retain(|it| open.is_standby || it.is_shown && it.difference.effect != Effect::RunsTwice);
+            !open.findings.is_empty()
+        });
         self.is_turn_of_open ^= true;
-        let if_due = |ticket: &TicketName, due: Instant| {
-            holder(ticket).filter(|_| due <= now).map(|it| (ticket.clone(), it))
-        };
         let open = self.open.keys().filter_map(|it| self.due.get_key_value(it)).min_by_key(|(_, due)| **due);
-        open.filter(|_| self.is_turn_of_open).and_then(|(ticket, due)| if_due(ticket, *due)).or_else(|| {
+        let found = open.filter(|(_, due)| self.is_turn_of_open && **due <= now).or_else(|| {
             let later = self
                 .due
                 .range((self.cursor.take().map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
-            later.chain(&self.due).take(SEARCHED_MAX).find_map(|(ticket, due)| {
-                self.cursor = Some(ticket.clone());
-                if_due(ticket, *due)
+            later.chain(&self.due).take(SEARCHED_MAX).find(|(ticket, due)| {
+                self.cursor = Some((*ticket).clone());
+                **due <= now && (is_standby(ticket) || is_failing(ticket) || self.open.contains_key(*ticket))
             })
-        })
+        });
+        found.map(|(ticket, _)| ticket.clone())
     }
 
-    /// Takes the result of a comparison. A failure that lasts counts as a difference.
+    /// Takes the result of a comparison. At a standby, a failure that lasts counts as a difference. While the service
+    /// `is_failing` here, any difference may be the cause, and shows at once.
     pub(super) fn record(
         &mut self,
         ticket: &TicketName,
-        found: Result<Vec<Difference>, Unmade>,
+        found: Result<Comparison, Unmade>,
+        (is_standby, is_failing): (bool, bool),
         now: Instant,
     ) {
-        let fails = found.iter().flatten().any(|it| it.effect <= Effect::RunsOtherImage);
+        let Comparison { differences, is_complete, named_elsewhere } =
+            found.unwrap_or_else(|why| match why {
+                Unmade::Failed(why) if is_standby => {
+                    let text = format!(
+                        "the comparison with the holder fails ({why}); see the daemons' logs at both sites"
+                    );
+                    let failure = Difference { name: String::new(), effect: Effect::Differs, text };
+                    Comparison { differences: vec![failure], ..Comparison::default() }
+                }
+                _ => Comparison::default(),
+            });
+        let fails = is_standby && differences.iter().any(|it| it.effect <= Effect::RunsOtherImage);
         self.due.insert(ticket.clone(), if fails { now } else { now + EVERY });
-        let before = self.open.remove(ticket);
-        let dated = |new: Difference| {
-            let since = before
-                .iter()
-                .flat_map(|it| &it.differences)
-                .find(|(old, _)| old.name == new.name)
-                .map_or(now, |it| it.1);
-            (new, since)
-        };
-        let fresh =
-            |found: Vec<_>| Some(Open { seen_at: now, differences: found.into_iter().map(dated).collect() });
-        let open = match found {
-            Ok(found) => fresh(found),
-            Err(_) if before.as_ref().is_some_and(|it| now - it.seen_at < VALID_FOR) => before,
-            Err(Unmade::NoHolder) => None,
-            Err(Unmade::Failed(why)) => {
-                let text = format!(
-                    "the comparison with the holder fails ({why}); see the daemons' logs at both sites"
-                );
-                fresh(vec![Difference { name: String::new(), effect: Effect::Differs, text }])
-            }
-        };
-        self.open.extend(open.filter(|it| !it.differences.is_empty()).map(|it| (ticket.clone(), it)));
+        let mut before = self.open.remove(ticket).map(|it| it.findings).unwrap_or_default();
+        let mut findings = Vec::new();
+        for difference in differences {
+            let old = before.extract_if(.., |it| it.difference.name == difference.name).next();
+            let (since, was_shown) = old.map_or((now, false), |it| (it.since, it.is_shown));
+            let is_mutual = matches!(difference.effect, Effect::Differs | Effect::Endangers) || !is_standby;
+            let is_urgent = is_failing && !difference.name.is_empty();
+            let is_news = !(is_mutual && named_elsewhere.contains(&difference.name))
+                && (is_urgent || is_standby && now - since >= grace(difference.effect));
+            findings.push(Finding { difference, since, is_shown: was_shown || is_news });
+        }
+        findings.extend(
+            before.into_iter().filter(|it| !is_complete && it.is_shown && !it.difference.name.is_empty()),
+        );
+        if !findings.is_empty() {
+            self.open.insert(ticket.clone(), Open { is_standby, findings });
+        }
     }
 
     /// The differences that have lasted, as problems of `site`.
     pub(super) fn problems(&self, site: &str) -> Vec<OwnProblem> {
         let mut problems = Vec::new();
-        for (ticket, Open { seen_at, differences }) in &self.open {
-            for (Difference { name, effect, text }, since) in differences {
-                let (id, grace, lead) = match effect {
-                    Effect::RunsTwice => (
-                        ProblemId::RunsWithoutTicket,
-                        Duration::ZERO,
-                        format!("{site} does not hold {ticket}"),
-                    ),
-                    Effect::Fails | Effect::RunsOtherImage => {
-                        (ProblemId::CannotAcquire, Duration::ZERO, format!("{site} could not start {ticket}"))
+        for (ticket, Open { is_standby, findings }) in &self.open {
+            for Difference { name, effect, text } in
+                findings.iter().filter(|it| it.is_shown).map(|it| &it.difference)
+            {
+                let (id, lead) = match effect {
+                    Effect::RunsTwice if *is_standby => {
+                        (ProblemId::RunsWithoutTicket, format!("{site} does not hold {ticket}"))
                     }
-                    Effect::Endangers => {
-                        (ProblemId::SitesDiffer, Duration::ZERO, format!("{ticket} may not work at {site}"))
+                    Effect::Fails | Effect::RunsOtherImage if *is_standby => {
+                        (ProblemId::CannotAcquire, format!("{site} could not start {ticket}"))
                     }
-                    Effect::LikelyFails => {
-                        (ProblemId::SitesDiffer, EVERY, format!("{ticket} may not start at {site}"))
+                    Effect::Fails | Effect::LikelyFails => {
+                        (ProblemId::SitesDiffer, format!("{ticket} may not start at {site}"))
                     }
-                    Effect::Differs => {
-                        (ProblemId::SitesDiffer, DEPLOY_TAKES, format!("{ticket} may not work at {site}"))
-                    }
+                    _ => (ProblemId::SitesDiffer, format!("{ticket} may not work at {site}")),
                 };
                 let (text, quoted) = (shortened(text, TEXT_CHARS_MAX), serde_json::Value::from(&**name));
                 let accept =
                     format!(". If this is intended, add `accept = [{quoted}]` to its table in fenced.toml");
                 let text = format!("{lead}: {text}{}", if name.is_empty() { "" } else { &accept });
-                problems.extend((*seen_at - *since >= grace).then(|| OwnProblem {
+                problems.push(OwnProblem {
                     detail: name.clone(),
-                    fails_start: *effect == Effect::Fails,
                     ..OwnProblem::new(id, Some(ticket.clone()), text)
-                }));
+                });
             }
         }
         problems
+    }
+}
+
+/// How long a difference must last to be a problem.
+const fn grace(effect: Effect) -> Duration {
+    match effect {
+        Effect::RunsTwice | Effect::Fails | Effect::RunsOtherImage | Effect::Endangers => Duration::ZERO,
+        Effect::LikelyFails => EVERY,
+        Effect::Differs => DEPLOY_TAKES,
     }
 }
 
@@ -163,16 +194,52 @@ mod tests {
 
     use super::*;
 
+    fn found(effect: Option<Effect>) -> Comparison {
+        let differences = effect.map(|effect| Difference { name: "x".into(), effect, text: String::new() });
+        Comparison { differences: Vec::from_iter(differences), is_complete: true, ..Comparison::default() }
+    }
+
+    #[test]
+    fn finding_outlasts_a_change_of_holder_until_it_is_disproved() {
+        let (mut ledger, db, start) = (Ledger::default(), TicketName::new("db").unwrap(), Instant::now());
+        ledger.track([db.clone()].into(), start);
+        ledger.record(&db, Ok(found(Some(Effect::Fails))), (true, false), start);
+        let results = [
+            Err(Unmade::NoFacts),
+            Ok(Comparison::default()),
+            Ok(found(Some(Effect::Fails))),
+            Ok(found(None)),
+        ];
+        for (minutes, result) in (1..).zip(results) {
+            let now = start + Duration::from_secs(60 * minutes);
+            assert_eq!(ledger.next(now, |_| false, |_| false), Some(db.clone()));
+            assert_eq!(ledger.problems("lyon")[0].id, ProblemId::SitesDiffer);
+            ledger.record(&db, result, (false, false), now);
+        }
+        assert!(ledger.problems("lyon").is_empty());
+        assert_eq!(ledger.next(start + DEPLOY_TAKES * 2, |_| false, |_| false), None);
+    }
+
+    #[test]
+    fn failing_service_shows_a_new_difference_at_once_unless_the_other_site_names_it() {
+        for (is_failing, named, expected) in [(false, "", 0), (true, "", 1), (true, "x", 0)] {
+            let (mut ledger, db) = (Ledger::default(), TicketName::new("db").unwrap());
+            let comparison =
+                Comparison { named_elsewhere: [named.into()].into(), ..found(Some(Effect::Differs)) };
+            ledger.record(&db, Ok(comparison), (false, is_failing), Instant::now());
+            assert_eq!(ledger.problems("lyon").len(), expected);
+        }
+    }
+
     /// The first and the last second with a problem, if the first of `count` tickets differs `during` these seconds.
     fn shown(count: usize, effect: Effect, during: Range<u64>) -> Option<(u64, u64)> {
         let (mut ledger, start) = (Ledger::default(), Instant::now());
         ledger.track((0..count).map(|it| TicketName::new(&format!("t{it}")).unwrap()).collect(), start);
         let seconds = Vec::from_iter((0..500).step_by(2).filter(|second| {
             let now = start + Duration::from_secs(*second);
-            if let Some((ticket, ())) = ledger.next(now, |_| Some(())) {
-                let difference = Difference { name: "x".into(), effect, text: String::new() };
+            if let Some(ticket) = ledger.next(now, |_| true, |_| false) {
                 let differs = ticket.as_str() == "t0" && during.contains(second);
-                ledger.record(&ticket, Ok(Vec::from_iter(differs.then_some(difference))), now);
+                ledger.record(&ticket, Ok(found(differs.then_some(effect))), (true, false), now);
             }
             !ledger.problems("lyon").is_empty()
         }));
@@ -195,13 +262,14 @@ mod tests {
                 ledger.record(
                     &TicketName::new("db").unwrap(),
                     Err(unmade()),
+                    (true, false),
                     start + Duration::from_secs(*second),
                 );
                 !ledger.problems("lyon").is_empty()
             })
         };
         assert!((230..300).contains(&shown_at(|| Unmade::Failed("timeout".into())).unwrap()));
-        assert_eq!(shown_at(|| Unmade::NoHolder), None);
+        assert_eq!(shown_at(|| Unmade::NoFacts), None);
     }
 
     #[test]

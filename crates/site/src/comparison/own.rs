@@ -8,6 +8,7 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use serde::Deserialize;
+use sitegate_api::ProblemId;
 use sitegate_fence_client::ClientError;
 use sitegate_fence_client::facts::{self, Fact, Report};
 use sitegate_member::api::{ApiError, ApiQuery, Who};
@@ -55,12 +56,18 @@ pub(super) async fn report(
     ports: BTreeSet<u16>,
 ) -> Result<Report, ClientError> {
     let configuration = shared.configuration.get();
-    let mut report = facts::report(&configuration.local.fence_socket, ticket, ports).await?;
+    let mut report = facts::report(&configuration.local.fence_socket, ticket.clone(), ports).await?;
     let own = configuration.formation.sites().filter(|site| site.name == configuration.local.name);
     report.own_names.extend(own.flat_map(|site| &site.addresses).map(|it| it.host.to_string()));
     report
         .own_names
         .extend(std::fs::read_to_string("/proc/sys/kernel/hostname").map(|it| it.trim().to_owned()));
+    let site = shared.site();
+    let named = site
+        .findings
+        .iter()
+        .filter(|it| it.id == ProblemId::SitesDiffer && it.ticket.as_ref() == Some(&ticket));
+    report.named.extend(named.map(|it| it.detail.clone()));
     let texts = report.facts.values().flat_map(|fact| match fact {
         Fact::Rules { lines, .. } => Vec::from_iter(lines),
         Fact::Values { values, .. } => values.values().collect(),

@@ -1,12 +1,12 @@
-//! What a unit and its members need from the host, and where they listen.
+//! The facts of a unit and its members: what they need from the host, and where they listen.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
 use sitegate_backend::drivers::systemd::{Systemd, UnitName, kind};
-use sitegate_backend::{Facts, Verb};
+use sitegate_backend::{Fact, Facts, Verb};
 use sitegate_fence_client::wire::Name;
-use zbus::Variant;
 
 use super::call::Call;
 use super::check::on_own_runtime;
@@ -14,14 +14,9 @@ use super::error::SystemdError;
 use super::groups::processes;
 use super::manager::Manager;
 use super::members::Snapshot;
-use super::properties::{IGNORE_FAILURE, Properties, text};
-use crate::facts::{needs, ports};
-
-/// With one of these, a unit's paths are not the host's.
-const OWN_VIEW: [&str; 6] =
-    ["RootDirectory", "RootImage", "BindPaths", "BindReadOnlyPaths", "MountImages", "ExecSearchPath"];
-/// systemd creates these directories at each start.
-const CREATED: [&str; 4] = ["StateDirectory", "CacheDirectory", "LogsDirectory", "ConfigurationDirectory"];
+use super::needs::Start;
+use super::properties::text;
+use crate::facts::ports;
 
 /// The daemon limits the time.
 pub(crate) fn of(resource: &Name, unit: &str) -> io::Result<Facts> {
@@ -52,42 +47,23 @@ async fn collect(call: &Call) -> Result<Facts, SystemdError> {
         }
     }
     let mut facts = Facts::from([ports::listening(&root, &pids, sockets)]);
-    // A job may provide what another service needs.
-    let has_job = services.len() > 1
-        && services.iter().any(|(_, it)| it.text("Type").is_some_and(|it| it == "oneshot"));
-    for (unit, properties) in &services {
-        let is_started = unit.id == root || table[&root].pulls.contains(&unit.id) && !unit.may_be_inactive;
-        facts.extend(of_service(properties, is_started && !has_job));
-    }
-    Ok(facts)
-}
-
-fn of_service(service: &Properties, is_vital: bool) -> Facts {
-    let is_on = |name: &&str| service.is_on(name) == Some(true);
-    let user = service.text("User").filter(|_| !is_on(&"DynamicUser"));
-    let mut facts = Facts::from_iter(user.and_then(|name| needs::user(&name, is_vital)));
-    let required = service.pairs("EnvironmentFiles").filter(|(path, is_optional)| {
-        **is_optional == Variant::Bool(false) && !path.contains(['*', '?', '['])
-    });
-    facts.extend(required.filter_map(|(path, _)| needs::file("environment file", &path, is_vital)));
-    if OWN_VIEW.iter().any(is_on) {
-        return facts;
-    }
-    let is_created =
-        |path: &String| service.names(&CREATED).iter().any(|name| path.trim_end_matches('/').ends_with(name));
-    let directory = service.text("WorkingDirectory").filter(|path| !is_created(path));
-    facts.extend(directory.and_then(|path| needs::file("directory", &path, is_vital)));
-    let commands =
-        ["ExecStartPre", "ExecStart"].into_iter().filter_map(|it| service.command_lines(it)).flatten();
-    for (index, (program, ..)) in
-        commands.enumerate().filter(|(_, (_, _, flags))| flags.iter().all(|it| it != IGNORE_FAILURE))
-    {
-        // An earlier command may build or fetch a program, but hardly one of the system's.
-        if let Some((name, fact)) =
-            needs::program(&program, is_vital && (index == 0 || program.starts_with("/usr/")))
-        {
-            facts.entry(name).or_insert(fact);
+    let mut pulled = BTreeMap::new();
+    for name in found.all.iter().flat_map(|name| &table[name].pulls) {
+        if !pulled.contains_key(name) && !matches!(kind(name), "slice" | "device") {
+            pulled.insert(name, manager.properties(name).await?);
         }
     }
-    facts
+    let jobs = Vec::from_iter(pulled.values().filter(|it| it.text("Type").is_some_and(|it| it == "oneshot")));
+    for (unit, properties) in &services {
+        let is_started = unit.id == root || table[&root].pulls.contains(&unit.id) && !unit.may_be_inactive;
+        let jobs = jobs.iter().copied().filter(|job| job.text("Id").is_none_or(|id| id != unit.id)).collect();
+        facts.extend(Start { service: properties, jobs }.needs(is_started));
+        for name in properties.names(&["Requires", "BindsTo"]) {
+            let Some(state) = pulled.get(&name).and_then(|it| it.text("LoadState")) else { continue };
+            let lack =
+                (state != "loaded").then(|| format!("the unit {name} is {state}; install or unmask it"));
+            facts.insert(format!("unit {name}"), Fact::Used { lack, mount: String::new() });
+        }
+    }
+    Ok(facts)
 }

@@ -47,6 +47,9 @@ fn of_unit(unit: &Unit, is_root: bool) -> Health {
         unit.main_exit.as_ref().is_some_and(|(how, _)| *how == "exited") && unit.teardown.failure.is_none();
     match unit.active.as_str() {
         "active" | "reloading" | "refreshing" => Health::Up,
+        // The unit has asked for this restart.
+        _ if unit.has_planned_exit && unit.sub.contains("auto-restart") => Health::Up,
+        "deactivating" if unit.has_planned_exit => Health::Changing(state),
         // Newer versions pass through `failed-before-auto-restart`.
         "failed" if unit.sub == "failed" => Health::Ended(state),
         "failed" => Health::Down(state),

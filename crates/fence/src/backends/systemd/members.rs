@@ -44,6 +44,10 @@ pub(super) struct Unit {
     pub(super) restarts: u32,
     /// The Unix time in microseconds at which its main process began.
     pub(super) started_us: u64,
+    /// The exits that the unit expects of its main process: whether by a signal, and the number.
+    pub(super) planned_exits: BTreeSet<(bool, i32)>,
+    /// Whether the main process has ended in one of those ways.
+    pub(super) has_planned_exit: bool,
 }
 
 impl Unit {

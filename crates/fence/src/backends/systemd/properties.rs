@@ -60,7 +60,9 @@ impl Properties {
             may_be_inactive: self.may_be_inactive(),
             main_exit: self.main_exit(),
             restarts: self.get("NRestarts").and_then(|count| count.try_into().ok()).unwrap_or(0),
-            started_us: self.get("ExecMainStartTimestamp").and_then(|time| time.try_into().ok()).unwrap_or(0),
+            started_us: self.time_us("ExecMainStartTimestamp").unwrap_or(0),
+            planned_exits: self.planned_exits(),
+            has_planned_exit: self.has_planned_exit() == Some(true),
             teardown: self.teardown(kind(&id), containers)?,
             id,
         })
@@ -218,6 +220,45 @@ impl Properties {
     pub(super) fn pairs(&self, name: &str) -> impl Iterator<Item = (String, &Variant<'static>)> {
         let all = self.get(name).and_then(elements).into_iter().flatten().filter_map(fields);
         all.filter_map(|pair| Some((text(pair.first()?)?, pair.get(1)?)))
+    }
+
+    /// A time in microseconds, unless the event has never happened.
+    pub(super) fn time_us(&self, name: &str) -> Option<u64> {
+        u64::try_from(self.get(name)?).ok().filter(|us| *us > 0)
+    }
+
+    /// The sources of a list of bind mounts, apart from those that may be missing.
+    pub(super) fn required_sources(&self, name: &str) -> impl Iterator<Item = String> {
+        let all = self.get(name).and_then(elements).into_iter().flatten().filter_map(fields);
+        all.filter(|it| it.get(2) == Some(&Variant::Bool(false))).filter_map(|it| text(it.first()?))
+    }
+
+    /// The paths without which a condition or an assertion keeps the unit from starting.
+    pub(super) fn required_paths(&self) -> impl Iterator<Item = String> {
+        let all =
+            ["Conditions", "Asserts"].into_iter().filter_map(|name| elements(self.get(name)?)).flatten();
+        all.filter_map(|condition| match fields(condition)? {
+            [_, Variant::Bool(false), Variant::Bool(false), path, ..] => {
+                text(path).filter(|it| !it.contains('*'))
+            }
+            _ => None,
+        })
+    }
+
+    /// The exits that `RestartForceExitStatus=` and `SuccessExitStatus=` name: whether by a signal, and the number.
+    fn planned_exits(&self) -> BTreeSet<(bool, i32)> {
+        let settings = ["RestartForceExitStatus", "SuccessExitStatus"]
+            .into_iter()
+            .filter_map(|it| fields(self.get(it)?));
+        let lists = settings.flat_map(|both| [false, true].into_iter().zip(both));
+        let numbers = |list| elements(list).into_iter().flatten().filter_map(|it| i32::try_from(it).ok());
+        lists.flat_map(|(is_signal, list)| numbers(list).map(move |number| (is_signal, number))).collect()
+    }
+
+    fn has_planned_exit(&self) -> Option<bool> {
+        let number = |name| i32::try_from(self.get(name)?).ok();
+        let code = number("ExecMainCode").filter(|code| [EXITED, KILLED].contains(code))?;
+        Some(self.planned_exits().contains(&(code == KILLED, number("ExecMainStatus")?)))
     }
 
     pub(super) fn names(&self, of: &[&str]) -> BTreeSet<String> {

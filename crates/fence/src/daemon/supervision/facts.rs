@@ -100,7 +100,8 @@ async fn collect(
         }
     }
     let is_data = |_: &String, fact: &mut Fact| {
-        !replicated.is_empty() && matches!(fact, Fact::Hazard { path: Some(_), .. })
+        !replicated.is_empty()
+            && matches!(fact, Fact::Hazard { path: Some(_), .. } | Fact::Used { lack: Some(_), .. })
     };
     let facts = Facts::from_iter(report.facts.extract_if(.., is_data));
     if !facts.is_empty() {
@@ -128,9 +129,6 @@ async fn collect(
 
 /// A comparison that cannot be made must not pass for one without differences.
 fn failure(why: &BackendError) -> Facts {
-    [(
-        "facts".to_owned(),
-        Fact::Defect { text: format!("the facts for the comparison cannot be read: {why}") },
-    )]
-    .into()
+    let text = format!("the facts for the comparison cannot be read: {why}");
+    Fact::unanswered().into_iter().chain([("facts".to_owned(), Fact::Defect { text })]).collect()
 }

@@ -116,7 +116,7 @@ fn maintenance(api: &Api, problems: &[Problem], commands: &[&Command]) -> Option
     unmanaged.find(is_affected).map(|it| it.text.clone())
 }
 
-/// A note for each difference that a moved ticket or a follower would meet at its new site.
+/// A note for each difference or obstacle that a moved ticket or a follower would meet at its new site.
 fn differences(api: &Api, problems: &[Problem], commands: &[&Command]) -> Vec<Progress> {
     let Command::Move(_, site) = *commands[0] else { return Vec::new() };
     let (site, settings) = (api.shared.names.name(site), api.shared.settings.get());
@@ -125,7 +125,8 @@ fn differences(api: &Api, problems: &[Problem], commands: &[&Command]) -> Vec<Pr
     };
     let there = problems
         .iter()
-        .filter(|it| it.id == ProblemId::SitesDiffer && it.member.as_ref().is_none_or(|it| *it == site));
+        .filter(|it| matches!(it.id, ProblemId::SitesDiffer | ProblemId::CannotAcquire))
+        .filter(|it| it.member.as_ref().is_none_or(|it| *it == site));
     let met = there
         .filter(|it| it.ticket.as_ref().is_none_or(|ticket| moved().any(|name| name.as_str() == ticket)));
     met.map(|it| Progress::Note { text: it.text.clone() }).collect()

@@ -74,3 +74,41 @@ fn a_problem_that_outlasts_its_cause_is_not_hidden_for_good() {
 fn a_short_warning_is_not_announced() {
     assert!(sent(&[(9, &[&example("no-failover-target", "lyon", None)])]).is_empty());
 }
+
+#[test]
+fn a_warning_that_costs_the_failover_target_later_is_announced_again_with_a_new_id() {
+    let degraded = example("replica-degraded", "lyon", None);
+    let both = [degraded.clone(), example("no-failover-target", "paris", Some(&degraded))];
+    let mut alarms = Alarms::default();
+    let update = |second: u64| alarms.update(&both[..=usize::from(second > 60)], None, second * 1000);
+    let [first, second] = &Vec::from_iter((0..200).flat_map(update))[..] else { panic!("not two messages") };
+    assert_eq!(second.text, "warning: replica-degraded; no site could take db over");
+    assert_ne!(first.id, second.id);
+}
+
+#[test]
+fn a_finding_is_not_resolved_by_an_outage_or_by_the_loss_of_its_site() {
+    let differs = example("sites-differ", "lyon", None);
+    for fault in [example("service-down", "lyon", None), example("member-unreachable", "lyon", None)] {
+        let found_again = Problem { occurrence: "new".into(), ..differs.clone() };
+        let is_absence = fault.id.is_absence();
+        let again = if is_absence { &found_again } else { &differs };
+        let texts = sent(&[
+            (20, &[&differs]),
+            (400, &[&fault]),
+            (if is_absence { 240 } else { 0 }, &[]),
+            (30, &[again]),
+        ]);
+        assert_eq!(texts.len(), 4, "{texts:?}");
+        assert!(texts[2].ends_with(&fault.text) && texts[3].ends_with("sites-differ"), "{texts:?}");
+    }
+}
+
+#[test]
+fn kept_data_does_not_keep_the_incident_of_a_crash_open() {
+    let holder = example("holder-unreachable", "paris", None);
+    let text = sitegate_api::postgres::KEPT_ADVICE.to_owned();
+    let texts =
+        sent(&[(20, &[&holder]), (60, &[&Problem { text, ..example("replica-degraded", "paris", None) }])]);
+    assert_eq!(texts[1..3], ["resolved after 19 s: holder-unreachable", "warning: you need, and delete it"]);
+}
