@@ -53,7 +53,7 @@ struct Alarm {
 struct Announced {
     /// The end of all its events' ids.
     key: String,
-    /// The id of the last event.
+    /// The id of the last event; empty if only other members have sent one.
     id: String,
     /// When it was last critical, if that has been announced.
     critical_ms: Option<u64>,
@@ -77,6 +77,26 @@ impl Alarms {
             .filter_map(|it| it.announced.as_ref())
             .find(|it| it.critical_ms.is_some())
             .map(|it| &it.id)
+    }
+
+    /// Opens the incident of a restart of this member, `me`, without a message. The other members have announced it, and
+    /// with another id if they have missed the member meanwhile.
+    pub(crate) fn note_own_restart(&mut self, problems: &[Problem], me: &str, now_ms: u64) {
+        let own = problems
+            .iter()
+            .find(|it| it.id == ProblemId::MemberRestarted && it.member.as_deref() == Some(me));
+        if let Some(own) =
+            own.filter(|own| !self.0.iter().any(|it| it.has_cause(own) || it.cause.member == own.member))
+        {
+            let announced = Announced {
+                key: key(own),
+                id: String::new(),
+                critical_ms: None,
+                unprotected_ms: Some(now_ms),
+                ids: BTreeSet::new(),
+            };
+            self.0.push(Alarm { announced: Some(announced), ..Alarm::new(own, now_ms) });
+        }
     }
 
     /// Takes the current problems, and returns the events that are due.
@@ -293,7 +313,7 @@ impl Alarm {
     }
 
     fn end(&self, ended_ms: u64, now_ms: u64) -> Option<Event> {
-        let id = format!("resolved:incident:{}", self.announced.as_ref()?.key);
+        let id = format!("resolved:incident:{}", self.announced.as_ref().filter(|it| !it.id.is_empty())?.key);
         let text =
             format!("resolved after {}: {}", length(ended_ms.saturating_sub(self.began_ms)), self.cause.text);
         Some(self.event(id, EventKind::IncidentEnded, text, now_ms))

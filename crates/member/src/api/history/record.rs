@@ -95,7 +95,13 @@ fn incidents(api: &Api, problems: &[Problem]) -> Vec<Event> {
     }
     let impact =
         api.handle.latest().and_then(|snapshot| api.impact(&Observed { snapshot, now: now() }, problems));
-    events.with_alarms(|alarms| alarms.update(problems, impact.as_ref(), unix_ms()))
+    let names = &api.shared.names;
+    events.with_alarms(|alarms| {
+        if names.all().count() > 1 {
+            alarms.note_own_restart(problems, &names.name(names.me()), unix_ms());
+        }
+        alarms.update(problems, impact.as_ref(), unix_ms())
+    })
 }
 
 fn log_problem(event: &Event) {

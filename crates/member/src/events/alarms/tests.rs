@@ -112,3 +112,21 @@ fn kept_data_does_not_keep_the_incident_of_a_crash_open() {
         sent(&[(20, &[&holder]), (60, &[&Problem { text, ..example("replica-degraded", "paris", None) }])]);
     assert_eq!(texts[1..3], ["resolved after 19 s: holder-unreachable", "warning: you need, and delete it"]);
 }
+
+#[test]
+fn a_member_leaves_its_own_restart_to_the_others_unless_an_outage_follows() {
+    let restarted = example("member-restarted", "paris", None);
+    for (next, expected) in [("replica-degraded", 0), ("ticket-not-running", 2)] {
+        let mut alarms = Alarms::default();
+        let update = |second: u64| {
+            let problems = match second {
+                0..15 => vec![restarted.clone()],
+                15..40 => vec![example(next, "paris", None)],
+                _ => Vec::new(),
+            };
+            alarms.note_own_restart(&problems, "paris", second * 1000);
+            alarms.update(&problems, None, second * 1000)
+        };
+        assert_eq!((0..60).flat_map(update).count(), expected);
+    }
+}

@@ -44,7 +44,7 @@ pub(super) fn settle(world: &RefCell<World>) {
         }
         world.borrow_mut().arbitrate();
     }
-    // "Routine work" restarts the unit at both sites.
+    // A deploy (docs/routine.md) restarts the unit at both sites.
     let mut world = world.borrow_mut();
     for site in 0..2 {
         if world.has_been_protected && world.is_listed && world.is_startable(site) {
