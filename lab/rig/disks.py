@@ -26,6 +26,7 @@ class Disk:
     def mount(self) -> None:
         # The image is in memory, and `discard` frees the blocks of deleted files.
         run(["mount", "-o", "loop,noinit_itable,discard,errors=remount-ro", self.image, str(self.host.disk)])
+        self.has_failed = False
 
     def sync(self) -> None:
         run(["sync", "--file-system", str(self.host.disk)])
@@ -36,9 +37,15 @@ class Disk:
         make = f"truncate -s {size} /btrfs.img; mkfs.btrfs -q /btrfs.img; mkdir {path}; echo '{entry}' >>/etc/fstab"
         self.host.run("sh", "-ec", f"{make}; systemctl daemon-reload; mount {path}", timeout=PATIENCE_S)
 
+    def fail(self) -> None:
+        """As after an I/O error, every write fails until the next boot."""
+        run(["mount", "-o", "remount,abort", str(self.host.disk)])
+        self.has_failed = True
+
     def forget(self) -> None:
         """Ends the host. The abort comes first, because the end of its overlay would sync the disk."""
-        run(["mount", "-o", "remount,abort", str(self.host.disk)])
+        if not self.has_failed:
+            self.fail()
         self.host.end()
         run(["umount", str(self.host.disk)])
         until("the disk is free", lambda: not subprocess.check_output(["losetup", "--associated", self.image]), PATIENCE_S)

@@ -44,6 +44,9 @@ pub const RECIPE: &str = "replica-recipe";
 /// How the problem about diverged data that is kept ends. The server works in spite of that problem.
 pub const KEPT_ADVICE: &str = "you need, and delete it";
 
+/// Part of the problem of a server whose disk is full. At the primary, that problem is critical.
+pub const WRITES_FAIL: &str = "so writes fail";
+
 /// The names that differ between the agent for PostgreSQL and the agent for recipes.
 #[derive(Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use sitegate_api::postgres::{
-    Database, IN_SYNC, InSync, KEPT_ADVICE, LAG, Mode, Names, RECIPE, REPLAY_LAG, Server, ServerRole, size,
+    Database, IN_SYNC, InSync, KEPT_ADVICE, LAG, Mode, Names, RECIPE, REPLAY_LAG, Server, ServerRole,
+    WRITES_FAIL, size,
 };
 use sitegate_api::{Loss, ProblemId};
 use sitegate_protocol::{Attribute, Attributes, Hindrance, MemberId, Tenancy, TicketName};
@@ -46,7 +47,11 @@ pub(crate) fn survey(
             Symptom::new(id.clone(), text).of_ticket(name).of_member(*site).common(Some(found.at.0))
         };
         if let Some(fault) = fault(attributes) {
-            problems.add(|| symptom(&fault.value, fault));
+            // Such a primary runs on if no standby could take over, so no other problem tells of the outage.
+            let is_holder = ticket.view.ownership.held().is_some_and(|it| it.site == *site);
+            problems.add(|| {
+                symptom(&fault.value, fault).critical_if(is_holder && fault.value.contains(WRITES_FAIL))
+            });
         }
         if let Some((what, found)) = kept(attributes) {
             problems.add(|| symptom(&what, found).with_detail("kept"));

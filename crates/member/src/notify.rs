@@ -116,13 +116,16 @@ pub(crate) fn reloaded(shared: &Shared, old: &Notify) {
     shared.events.retry.notify_waiters();
 }
 
-fn is_wanted(notified: Notified, event: &Event) -> bool {
+fn is_wanted(notified: Notified, event: &Event, me: &str) -> bool {
     let is_incident = matches!(event.kind, EventKind::IncidentBegan | EventKind::IncidentEnded);
     match notified {
         Notified::All => !is_incident,
-        // A failover can be over before it has become an incident.
+        // A failover can be over before it has become an incident. The former holder cannot know that.
         Notified::Incidents => {
-            is_incident || (event.kind == EventKind::FailedOver && event.part_of.is_none())
+            is_incident
+                || (event.kind == EventKind::FailedOver
+                    && event.part_of.is_none()
+                    && event.transfer.as_ref().is_none_or(|it| it.from.as_deref() != Some(me)))
         }
     }
 }
@@ -163,7 +166,8 @@ impl Slot {
                         saved.save(cursor).await;
                         is_saved = true;
                     }
-                    if is_wanted(shared.configuration.get().local.notify.events, &event) {
+                    let me = shared.names.name(shared.names.me());
+                    if is_wanted(shared.configuration.get().local.notify.events, &event, &me) {
                         self.deliver(shared, &event).await;
                     }
                     next

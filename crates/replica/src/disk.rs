@@ -15,6 +15,7 @@ use std::time::Duration;
 use rustix::fs::{Mode, OFlags, major, minor};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
+use sitegate_api::postgres::WRITES_FAIL;
 use sitegate_api::postgres::size;
 use sitegate_host::clock::boot_ns;
 
@@ -140,7 +141,13 @@ impl Disks {
             let needed = (total / 10).clamp(FULL_BELOW_BYTES, ROOM_BYTES);
             (free < needed).then(|| match rustix::fs::statvfs(&path) {
                 Ok(disk) if lacks_inodes(&disk) => {
-                    format!("the disk of {} has no inodes left; delete some files", path.display())
+                    format!(
+                        "the disk of {} has no inodes left, {WRITES_FAIL}; delete some files",
+                        path.display()
+                    )
+                }
+                _ if free < FULL_BELOW_BYTES => {
+                    format!("the disk of {} is full, {WRITES_FAIL}; free some space", path.display())
                 }
                 _ => format!(
                     "the disk of {} has less than {} left; free some space",

@@ -118,6 +118,20 @@ def cut_power(wiki: Wiki, holder: Host, standby: Host) -> None:
     wiki.lab.do("$", "sitegate history --since 2m", says="as a result")
 
 
+def crash_standby(wiki: Wiki, _: Host, standby: Host) -> None:
+    with wiki.off(standby, is_orderly=False):
+        time.sleep(FAILOVER_S)
+
+
+def fail_disk(wiki: Wiki, holder: Host, _: Host) -> None:
+    """The holder's disk turns read-only, and works again after a reset."""
+    wiki.switched_off.add(holder)
+    wiki.disks[holder].fail()
+    wiki.expect_served(PAGED_AFTER_S)
+    with wiki.off(holder, is_orderly=False):
+        time.sleep(BOOT_S)
+
+
 def expect_one_headline(wiki: Wiki, dead: Host, state: str) -> None:
     said = wiki.lab.do("$", "sitegate status; sitegate health || true")
     expect(f"{state.upper()}: {dead.name} " in said.partition("\n")[0], f"the headline names {dead.name}: {said}")
@@ -334,6 +348,8 @@ EVENTS = {
     "reboot-arbitrator": Event(lambda wiki, *_: reboot(wiki, wiki.lab.tiebreak), PLANNED),
     "reboot-both": Event(reboot_both, PLANNED),
     "power-cut": Event(cut_power, CRASH),
+    "power-cut-standby": Event(crash_standby, UNPLANNED._replace(longest_wait_s=START_S)),
+    "read-only-holder": Event(fail_disk, CRASH),
     "reset-holder": Event(reset_holder, CRASH),
     "full-holder": Event(partial(fill_disk, "holder"), CRASH),
     "full-standby": Event(partial(fill_disk, "standby"), UNPLANNED._replace(longest_wait_s=START_S)),

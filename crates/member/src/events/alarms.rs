@@ -99,6 +99,19 @@ impl Alarms {
         }
     }
 
+    /// Keeps the critical incidents open, because tickets are not running yet, or this member cannot tell. Once a ticket
+    /// has a problem for that, its own incident takes over.
+    pub(crate) fn note_recovery(&mut self, problems: &[Problem], is_informed: bool, now_ms: u64) {
+        let is_critical = |it: &&mut Alarm| it.announced.as_ref().is_some_and(|it| it.critical_ms.is_some());
+        for alarm in self.0.iter_mut().filter(is_critical) {
+            if !is_informed {
+                (alarm.seen_ms, alarm.cause_seen_ms) = (now_ms, now_ms);
+            } else if !problems.iter().any(|it| it.id.is_outage()) {
+                alarm.seen_ms = now_ms;
+            }
+        }
+    }
+
     /// Takes the current problems, and returns the events that are due.
     pub(crate) fn update(
         &mut self,

@@ -9,7 +9,7 @@ use sitegate_config::Notified;
 use sitegate_host::clock::unix_ms;
 use sitegate_host::few::ONE_BY_ONE_MAX;
 use sitegate_host::text::one_line;
-use sitegate_protocol::{Ballot, MemberId};
+use sitegate_protocol::{Ballot, MemberId, StandingView};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
@@ -93,12 +93,18 @@ fn incidents(api: &Api, problems: &[Problem]) -> Vec<Event> {
         events.with_alarms(std::mem::take);
         return Vec::new();
     }
-    let impact =
-        api.handle.latest().and_then(|snapshot| api.impact(&Observed { snapshot, now: now() }, problems));
+    let snapshot = api.handle.latest();
+    let informed = snapshot.as_ref().filter(|it| it.view.standing == StandingView::Voting);
+    let is_informed = informed.is_some();
+    let do_all_run = informed.and_then(|it| api.monitor.running(it)).is_some_and(|it| it.others.count == 0);
+    let impact = snapshot.and_then(|snapshot| api.impact(&Observed { snapshot, now: now() }, problems));
     let names = &api.shared.names;
     events.with_alarms(|alarms| {
         if names.all().count() > 1 {
             alarms.note_own_restart(problems, &names.name(names.me()), unix_ms());
+        }
+        if !do_all_run {
+            alarms.note_recovery(problems, is_informed, unix_ms());
         }
         alarms.update(problems, impact.as_ref(), unix_ms())
     })

@@ -130,3 +130,17 @@ fn a_member_leaves_its_own_restart_to_the_others_unless_an_outage_follows() {
         assert_eq!((0..60).flat_map(update).count(), expected);
     }
 }
+
+#[test]
+fn a_blackout_ends_only_when_the_tickets_run_again() {
+    let (lost, mut alarms) = ([example("quorum-lost", "paris", None)], Alarms::default());
+    // The member is off for an hour, recovers its state, and then waits for the services.
+    let seconds = (0..5).chain(3600..3700).filter(|second| {
+        let problems = if *second < 5 { &lost[..] } else { &[] };
+        if *second < 3640 {
+            alarms.note_recovery(problems, *second >= 3620, second * 1000);
+        }
+        !alarms.update(problems, None, second * 1000).is_empty()
+    });
+    assert_eq!(Vec::from_iter(seconds), [1, 3649]);
+}
