@@ -174,7 +174,7 @@ fn kept(attributes: &Attributes) -> Option<(String, &Attribute)> {
     let whole = attributes.of.get(names.problem).filter(|it| it.value.ends_with(KEPT_ADVICE));
     let found = attributes.of.get(names.kept).or(whole)?;
     let brief = || format!("{} has data that the primary may lack; save what {KEPT_ADVICE}", found.value);
-    Some((whole.map_or_else(brief, |it| it.value.to_string()), found))
+    Some((whole.map_or_else(brief, |it| it.value.clone()), found))
 }
 
 fn names(attributes: &Attributes) -> Option<&'static Names> {

@@ -22,6 +22,23 @@ URGENT_S, DEPLOY_S, LASTING_S = 60, 180, 300
 SHOP = "[Service]\nUser=shop\nWorkingDirectory=/opt/shop\nEnvironmentFile=/etc/shop.env\nExecStart=/usr/local/bin/shop\nRestart=always\n"
 # It ends after a few seconds if /etc/exit has a code for that.
 PROGRAM = "#!/bin/sh\n[ -e /etc/exit ] || exec python3 -m http.server 8080\ntimeout 3 python3 -m http.server 8080\nexit $(cat /etc/exit)\n"
+# Its start creates an environment file and its program, it writes a log, and it asks for a restart with the code 75.
+PREPARED = """[Unit]
+Requires=shop-env.service cache.service
+After=shop-env.service
+[Service]
+Group=shoppers
+EnvironmentFile=/etc/shop.env
+ReadWritePaths=/opt/spool
+ExecStartPre=/usr/local/bin/build
+ExecStart=/opt/built/shop /opt/shop/app.py --log=/opt/shop/log
+RestartForceExitStatus=75
+"""
+UNITS_OF_START = {
+    "shop": PREPARED,
+    "shop-env": "[Service]\nType=oneshot\nExecStart=/usr/local/bin/generate\n",
+    "cache": "[Service]\nExecStart=/bin/sleep 1d\n",
+}
 
 
 class Difference(NamedTuple):
@@ -71,7 +88,7 @@ def postgres(lab: PostgresLab) -> None:
     lab.write("paris", f"{etc}/conf.d/own.conf", own + archive)
     rule = f"echo 'host shop shop samenet scram-sha-256' >>{etc}/pg_hba.conf"
     shell(paris, f"{rule}; systemctl restart postgresql@{lab.version}-main")
-    ask(lab, paris, "CREATE EXTENSION hstore")
+    ask(lab, paris, "CREATE EXTENSION hstore; CREATE EXTENSION citext")
     expect(SECRET not in lab.do("$", f"{CREATE} {install_shop(lab, paris)} {WEB} --adopt", says="SITEGATE OK"), "no secret is listed")
     expect(ask(lab, lyon, "SHOW timezone") == "UTC-9", "the standby has the primary's settings")
     for file, mistake in (("pg_hba.conf", "host all all 192.0.2.1 md5"), ("postgresql.conf", "work_mem = much"), ("pg_ident.conf", "map")):
@@ -80,6 +97,11 @@ def postgres(lab: PostgresLab) -> None:
         shell(lyon, f"sed -i '$d' {etc}/{file}")
     for host in lab.sites:
         shell(host, f"echo host own own $(hostname -I | cut -d ' ' -f 1)/32 md5 >>{etc}/pg_hba.conf")
+
+    for host in lab.sites:
+        # An extension that both sites lack is no difference, and neither is a secret.
+        rule = f"host ldap ldap samenet ldap ldapserver=one ldapbasedn=x ldapbindpasswd={SECRET}-{host.name}"
+        shell(host, f"rm /usr/lib/postgresql/{lab.version}/lib/citext.so; echo {rule} >>{etc}/pg_hba.conf")
 
     def setting(line: str, says: str) -> Difference:
         return Difference(says, f'echo "{line}" >>{etc}/postgresql.conf; {reload}', f"sed -i '$d' {etc}/postgresql.conf; {reload}")
@@ -93,6 +115,8 @@ def postgres(lab: PostgresLab) -> None:
         setting("shop.key = other", "differ in shop.key"),
     ]
     plant(lab, differences, LASTING_S)
+    server = f"sed -i 's/ldapserver=[a-z]*/ldapserver={{}}/' {etc}/pg_hba.conf"
+    plant(lab, [Difference("ldapserver=one", server.format("two"), server.format("one"))], LASTING_S)
 
 
 def mariadb(lab: MariadbLab) -> None:
@@ -156,10 +180,38 @@ def services(lab: PostgresLab) -> None:
     until("the group has moved", lambda: lyon.is_active("shop"), URGENT_S)
 
 
+def units(lab: PostgresLab) -> None:
+    paris, lyon = lab.sites
+    scripts = {"generate": "#!/bin/sh\necho A=1 >/etc/shop.env\n", "build": "#!/bin/sh\ninstall -D /usr/local/bin/shop /opt/built/shop\n"}
+    for host in lab.sites:
+        for name, text in UNITS_OF_START.items():
+            lab.write(host.name, f"{UNITS}/{name}.service", text)
+        for name, text in (scripts | {"shop": PROGRAM.replace("\n", "\ndate >>/opt/shop/log\n", 1)}).items():
+            lab.write(host.name, f"/usr/local/bin/{name}", text)
+        shell(host, "groupadd shoppers; mkdir -p /opt/shop /opt/spool; touch /opt/shop/app.py; chmod +x /usr/local/bin/*")
+    shell(paris, "systemctl daemon-reload; systemctl start shop")
+    lab.do("$", f"{CREATE} --ticket db --command '/bin/sleep 1d' {WEB} --adopt --accept-reset", says="SITEGATE OK")
+    masked = Difference("unit cache.service", *(f"{it}; systemctl daemon-reload" for it in hidden(f"{UNITS}/cache.service")[1:]))
+    group = Difference("the group shoppers", "groupdel shoppers", "groupadd shoppers")
+    # The problems end although lyon has neither the environment file, nor the program, nor the log.
+    plant(lab, [hidden("/opt/shop/app.py"), hidden("/opt/spool"), group, masked], URGENT_S)
+
+    shell(paris, "echo 75 >/etc/exit; systemctl restart shop")
+
+    def has_restarted_often() -> bool:
+        expect(not problems(lab), "a restart that the unit asks for is no crash")
+        return int(paris.out("systemctl", "show", "--value", "--property=NRestarts", "shop")) > 7
+
+    until("the unit has restarted often", has_restarted_often, URGENT_S)
+    lab.do("$", "sitegate move db --to lyon --wait-started")
+    expect(lyon.is_active("shop"), "lyon runs the unit")
+
+
 SCENARIOS: prepared.Scenarios = {
     "differences-postgres": (PostgresLab, postgres),
     "differences-mariadb": (MariadbLab, mariadb),
     "differences-services": (PostgresLab, services),
+    "differences-units": (PostgresLab, units),
 }
 ON_REQUEST = list(SCENARIOS)
 inside = partial(prepared.play, SCENARIOS)

@@ -60,8 +60,8 @@ async fn collect(call: &Call) -> Result<Facts, SystemdError> {
         facts.extend(Start { service: properties, jobs }.needs(is_started));
         for name in properties.names(&["Requires", "BindsTo"]) {
             let Some(state) = pulled.get(&name).and_then(|it| it.text("LoadState")) else { continue };
-            let lack =
-                (state != "loaded").then(|| format!("the unit {name} is {state}; install or unmask it"));
+            let lack = (state != "loaded")
+                .then(|| format!("the unit {name} is missing or masked ({state}); install it"));
             facts.insert(format!("unit {name}"), Fact::Used { lack, mount: String::new() });
         }
     }
