@@ -86,7 +86,7 @@ pub(crate) enum Command {
     History(HistoryArgs),
     /// Fail a ticket over on purpose, time it, and move it back
     Drill(DrillArgs),
-    /// Show which lease the recorded outages of the network allow
+    /// Recommend a lease length from past network outages
     Tune(TuneArgs),
     /// Serve a live web page of the formation on loopback
     Dashboard(DashboardArgs),
@@ -336,7 +336,7 @@ pub(crate) enum TicketCommand {
     /// Run a group without sitegate for a while, as for a restore
     #[command(long_about = text::HAND_BACK_ABOUT, after_long_help = text::HAND_BACK)]
     HandBack(super::ticket::ChangeArgs),
-    /// Protect a group again, or repair its preparation
+    /// Resume managing a group, or update its access rules
     #[command(long_about = text::ADOPT_ABOUT, after_long_help = text::HAND_BACK)]
     Adopt(super::ticket::adopt::AdoptTicketArgs),
     /// Internal to --ssh: edits this site's files as standard input says

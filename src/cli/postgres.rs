@@ -17,7 +17,7 @@ Examples:
 Exit codes: 0 done, 1 refused, 3 no member answers, 4 timed out.";
 
 const REINIT: &str = "\
-The primary goes on alone meanwhile. The old data stays beside the data directory until the clone has succeeded.
+The primary keeps running meanwhile. The old data stays beside the data directory until the clone has succeeded.
 
 Example:
   sitegate postgres reinit db --site lyon --timeout 2h
@@ -35,10 +35,10 @@ Exit codes: 0 done, 1 refused or failed, 3 no member answers, 4 timed out, 7 the
 /// The commands of `sitegate postgres`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum PostgresCommand {
-    /// Have the agents leave the servers alone, or look after them again
+    /// Suspend or resume the agents' management of the servers
     #[command(after_long_help = MAINTENANCE)]
     Maintenance(MaintenanceArgs),
-    /// Have both servers read their configuration files again
+    /// Reload the configuration of both servers
     #[command(after_long_help = "Exit codes: 0 done, 1 refused or failed, 3 no member answers, 4 timed out.")]
     Reload(RequestArgs),
     /// Restart both servers, with one move

@@ -8,7 +8,7 @@ pub(super) mod force;
 pub(super) mod requests;
 
 const REINIT: &str = "\
-The primary goes on alone meanwhile. The standby's old data is kept beside its directory until you delete it.
+The primary keeps running meanwhile. The standby's old data is kept beside its directory until you delete it.
 
 Example:
   sitegate replica reinit db --site lyon --timeout 2h
@@ -18,7 +18,7 @@ Exit codes: 0 copied, 1 refused or failed, 3 no member answers, 4 timed out.";
 /// The commands of `sitegate replica`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ReplicaCommand {
-    /// Replace the standby's data by a copy of the primary's
+    /// Replace the standby's data with a copy of the primary's
     #[command(after_long_help = REINIT)]
     Reinit(requests::ReinitArgs),
     /// Bring back the kept files that the primary lacks

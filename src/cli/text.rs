@@ -520,7 +520,7 @@ applies. No other site can get the tickets, and nothing is copied, until `sitega
 check keeps passing. This command implies --ssh.";
 
 pub(crate) const ADOPT_ABOUT: &str = "\
-Protect a group again, or repair its preparation.
+Resume managing a group, or update its access rules.
 
 After `sitegate ticket hand-back`, the group restarts under sitegate. The standby gets a new copy, and keeps its old \
 data aside. A protected group keeps running, and only gets the access rules, keys and certificates that it lacks, as \

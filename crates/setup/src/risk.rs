@@ -13,10 +13,10 @@ use sitegate_terminal::failure::Failure;
 /// The options that accept a risk.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct RiskArgs {
-    /// Go on although a crash of a unit could end in a reset of its host
+    /// Continue although a crash of a unit could end in a reset of its host
     #[arg(long)]
     accept_reset: bool,
-    /// Go on although a container could run at two sites
+    /// Continue although a container could run at two sites
     #[arg(long)]
     accept_split_brain: bool,
 }

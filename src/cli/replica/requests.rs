@@ -34,7 +34,7 @@ pub(crate) struct RequestArgs {
     /// A reason to record in the history
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
-    /// How long to wait for each step; an agent still carries its request out afterwards
+    /// How long to wait for each step; the agent completes the request even after that
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_timeout)]
     timeout: Period,
     #[command(flatten)]

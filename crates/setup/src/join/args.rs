@@ -46,7 +46,7 @@ pub struct JoinArgs {
     /// On a node of a cluster with `choose-active`: start the deputy, with the identity of the site's active node
     #[arg(long)]
     node: bool,
-    /// The same on the first node of a new site, which creates that identity
+    /// On the first node of a new site: create the site's identity, and start the deputy
     #[arg(long, conflicts_with = "node")]
     pub(super) first_node: bool,
     /// Do not reload daemons that are running
