@@ -26,5 +26,6 @@ pub mod reload;
 pub mod service;
 pub mod spawn;
 pub mod sweep;
+pub mod tested;
 pub mod text;
 pub mod user;

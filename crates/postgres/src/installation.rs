@@ -195,13 +195,13 @@ impl Installation {
     #[must_use]
     pub fn setting_with(&self, name: &str, value: &str) -> Option<String> {
         if name.ends_with("_libraries") || name.ends_with("_library") {
-            let directory = || Some(PathBuf::from(self.run("pg_config", &["--pkglibdir"]).ok()?.trim()));
+            let directory = self.library_directory();
             let mut libraries = value
                 .split([',', ' ', '"'])
                 .filter(|it| !it.is_empty())
                 .map(|it| it.trim_start_matches("$libdir/").trim_end_matches(".so"));
             libraries
-                .all(|name| directory().is_some_and(|it| it.join(format!("{name}.so")).exists()))
+                .all(|name| directory.as_ref().is_some_and(|it| it.join(format!("{name}.so")).exists()))
                 .then_some(())?;
         }
         // A command line is public, and any text will do for these.
@@ -211,6 +211,20 @@ impl Installation {
         let mut command = self.layout.postgres(&self.owner);
         command.args(["-c", &format!("{name}={value}"), "-C", name]);
         Some(blocking(async || self.owner.output("postgres", command, WITHIN).await).ok()?.trim().to_owned())
+    }
+
+    /// RHEL has `pg_config` only in a package for developers, and the view of that name needs a running server.
+    fn library_directory(&self) -> Option<PathBuf> {
+        let told = self.run("pg_config", &["--pkglibdir"]).ok().map(|it| PathBuf::from(it.trim()));
+        let usual = ["../lib", "../lib64", "../lib64/pgsql", "../lib/postgresql"]
+            .map(|it| self.layout.bin_dir.join(it));
+        told.into_iter().chain(usual).find(|it| it.join("plpgsql.so").exists())
+    }
+
+    /// A note if the server is newer than any that has been tested.
+    #[must_use]
+    pub fn untested(&self) -> Option<String> {
+        sitegate_host::tested::Tested::POSTGRESQL.note(&self.run("postgres", &["--version"]).ok()?)
     }
 
     /// The settings to change, whatever cluster this site is going to have.

@@ -12,6 +12,7 @@ pub mod mariadb;
 pub(crate) mod policy;
 mod product;
 mod server;
+mod throttle;
 pub(crate) mod verbs;
 
 pub use server::{Server, levels};

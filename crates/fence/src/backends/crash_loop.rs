@@ -10,7 +10,7 @@ pub(super) const SETTLED_AFTER_MS: u64 = GAP_MAX_MS * 3 / 2;
 pub(super) const HISTORY_S: u64 = (2 * GAP_MAX_MS + SETTLED_AFTER_MS) / 1000;
 
 /// The end of one run of a service.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub(super) struct End {
     pub(super) unix_ms: u64,
     pub(super) has_failed: bool,

@@ -1,5 +1,7 @@
 //! The command line of `sitegate-replica`.
 
+use std::io;
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -13,6 +15,7 @@ use sitegate_host::process;
 use tokio::time::timeout_at;
 
 use super::server::{Instance, Server};
+use super::throttle::throttle;
 use super::{hooks, mariadb};
 use crate::error::{Error, Result};
 use crate::processes::DirectoryId;
@@ -62,6 +65,12 @@ enum Arguments {
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
     },
+    /// Called by the recipe `snapshots`, because not every `mv` replaces a link to a directory
+    #[command(hide = true)]
+    Rename { from: PathBuf, to: PathBuf },
+    /// Called by the recipe `snapshots`: copies standard input to standard output at so many bytes a second
+    #[command(hide = true)]
+    Throttle { rate: NonZeroU64 },
     /// Called by the recipe `mariadb`
     #[command(hide = true, subcommand)]
     Mariadb(mariadb::Helper),
@@ -102,6 +111,14 @@ pub fn main(version: &'static str) -> ExitCode {
                 hooks::ready(&Instance::published(&directory)?).await.map(Answer::Yes)
             }
             Arguments::Mariadb(helper) => helper.run().map(|()| Answer::Yes(String::new())),
+            Arguments::Rename { from, to } => std::fs::rename(&from, to)
+                .map(|()| Answer::Yes(String::new()))
+                .map_err(Error::file("rename", &from)),
+            Arguments::Throttle { rate } => {
+                throttle(io::stdin().lock(), io::stdout().lock(), rate, std::thread::sleep)
+                    .map(|()| Answer::Yes(String::new()))
+                    .map_err(|error| Error::Blocked(format!("cannot pass the stream on: {error}")))
+            }
             Arguments::Send { directory } => {
                 send(&directory, &std::env::var("SSH_ORIGINAL_COMMAND").unwrap_or_default())
                     .await

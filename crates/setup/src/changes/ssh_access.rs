@@ -106,6 +106,11 @@ pub(crate) fn admit(
     let sshd = Sshd::ask(plan.peers().next());
     admit_root(plan, &sshd)?;
     plan.reply.facts.host_keys = sshd.host_keys();
+    if plan.reply.facts.host_keys.is_empty() {
+        plan.obstacle(
+            "sshd has no host key that the other site could verify: run `ssh-keygen -A`, and check `sshd -T`",
+        );
+    }
     plan.reply.facts.ssh_ports =
         sshd.values("listenaddress").filter_map(|it| it.rsplit(':').next()?.parse().ok()).collect();
 

@@ -26,8 +26,10 @@ impl Sshd {
         Self(output(Command::new(PROGRAM).args(["-T", "-C", &connection])).unwrap_or_default())
     }
 
+    /// Since OpenSSH 10.4, the names have capitals.
     pub(crate) fn values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
-        self.0.lines().filter_map(move |line| line.strip_prefix(name)?.strip_prefix(' '))
+        let settings = self.0.lines().filter_map(|line| line.split_once(' '));
+        settings.filter(move |(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
     }
 
     pub(crate) fn authorized_keys(&self) -> HostFile {
@@ -58,8 +60,8 @@ impl Sshd {
 
     pub(crate) fn host_keys(&self) -> Vec<String> {
         let usual = ["ed25519", "ecdsa", "rsa"].map(|kind| format!("/etc/ssh/ssh_host_{kind}_key"));
-        let files =
-            self.values("hostkey").chain(usual.iter().map(String::as_str).filter(|_| self.0.is_empty()));
+        let is_unknown = self.values("hostkey").next().is_none();
+        let files = self.values("hostkey").chain(usual.iter().map(String::as_str).filter(|_| is_unknown));
         files.flat_map(|file| public_key(file.as_ref())).collect()
     }
 }
@@ -93,4 +95,21 @@ pub(crate) fn public_key(private: &Path) -> io::Result<String> {
     let derive = |_| output(Command::new("ssh-keygen").args(["-y", "-P", "", "-f"]).arg(private));
     let line = fs::read_to_string(private.with_added_extension("pub")).or_else(derive)?;
     Ok(Vec::from_iter(line.split_whitespace().take(2)).join(" "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_are_read_with_and_without_capitals() {
+        for printed in [
+            "permitrootlogin no\nhostkey /k\nhostkeyagent none",
+            "PermitRootLogin no\nHostKey /k\nHostKeyAgent none",
+        ] {
+            let sshd = Sshd(printed.to_owned());
+            assert!(sshd.refuses_root());
+            assert_eq!(Vec::from_iter(sshd.values("hostkey")), ["/k"]);
+        }
+    }
 }

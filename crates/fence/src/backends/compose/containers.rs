@@ -6,12 +6,9 @@ use std::{fs, io};
 
 use serde::Deserialize;
 use serde_json::Value;
-use sitegate_host::clock::unix_ms;
 
 use super::docker::Docker;
-use super::events::last_ends;
 use super::project::Project;
-use crate::backends::crash_loop::{CRASHES, is_looping};
 
 const LISTED: &str = concat!(
     r#"{"id": {{json .ID}}, "name": {{json .Names}}, "state": {{json .State}}, "mounts": {{json .Mounts}}, "#,
@@ -52,6 +49,7 @@ pub(super) struct Details {
     pub(super) image: String,
     pub(super) ports: Value,
     pub(super) labels: Value,
+    /// Set only by `Memory::find_loops`.
     #[serde(skip)]
     pub(super) is_in_loop: bool,
 }
@@ -94,9 +92,7 @@ pub(super) fn inspect(docker: Docker, project: &Project) -> io::Result<Vec<Conta
                 docker.read(&["inspect", "--format", INSPECTED], all.iter().map(|it| &it.id))?;
             for (container, details) in all.iter_mut().zip(details) {
                 container.state.clone_from(&details.state.status);
-                let is_in_loop =
-                    details.restarts >= CRASHES && is_looping(last_ends(docker, &container.id), unix_ms());
-                container.details = Details { is_in_loop, ..details };
+                container.details = details;
             }
         }
         Ok(all)

@@ -10,6 +10,7 @@ use sitegate_backend::Health;
 
 use super::containers::Container;
 use super::project::Outline;
+use crate::backends::crash_loop::{CRASHES, End, is_looping};
 
 const DEPENDS_ON: &str = "com.docker.compose.depends_on";
 /// A container that has run for so long has started. If it fails later, it was a service.
@@ -21,6 +22,10 @@ pub(super) struct Memory {
     /// The containers that are still starting, each with the start's limit in Unix milliseconds.
     starting: BTreeMap<String, u64>,
     seen: BTreeMap<String, Seen>,
+    /// The restarts of each container that has any, and its last ends. Docker keeps only 256 events, and each health
+    /// probe takes three of them.
+    #[serde(default)]
+    ends: BTreeMap<String, (usize, BTreeSet<End>)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +39,25 @@ enum Seen {
 impl Memory {
     pub(super) fn of_start(all: &[Container], until_ms: u64) -> Self {
         Self { starting: all.iter().map(|it| (it.id.clone(), until_ms)).collect(), ..Self::default() }
+    }
+
+    /// Marks the containers that crash in a loop. `last_ends` is that of `events`.
+    pub(super) fn find_loops(
+        &mut self,
+        all: &mut [Container],
+        last_ends: impl Fn(&str) -> Vec<End>,
+        now_ms: u64,
+    ) {
+        self.ends.retain(|id, _| all.iter().any(|it| it.id == *id && it.details.restarts > 0));
+        for Container { id, details, .. } in all.iter_mut().filter(|it| it.details.restarts > 0) {
+            let (restarts, ends) = self.ends.entry(id.clone()).or_default();
+            if std::mem::replace(restarts, details.restarts) != details.restarts {
+                ends.extend(last_ends(id));
+                *ends = ends.iter().rev().take(CRASHES).copied().collect();
+            }
+            details.is_in_loop =
+                details.restarts >= CRASHES && is_looping(ends.iter().copied().collect(), now_ms);
+        }
     }
 
     /// Takes up the containers as they are now. `by_itself` is `events::has_ended_by_itself`.
@@ -98,7 +122,8 @@ pub(super) fn is_failed_job(container: &Container, all: &[Container]) -> bool {
 
 /// Whether Docker may still get `container` running by itself.
 pub(super) fn may_recover(container: &Container) -> bool {
-    let is_ill = container.details.is_in_loop || container.details.state.health["Status"] == "unhealthy";
+    let is_ill =
+        container.details.restarts >= CRASHES || container.details.state.health["Status"] == "unhealthy";
     (container.state == "restarting" && container.details.state.exit_code != 0)
         || (container.state == "running" && is_ill)
 }
@@ -165,6 +190,18 @@ mod tests {
 
     use super::super::containers::{Details, State};
     use super::*;
+
+    #[test]
+    fn crash_loop_is_found_although_docker_has_forgotten_the_earlier_crashes() {
+        let (mut memory, mut all) = (Memory::default(), [Container::default()]);
+        let found = [1, 2, 3].map(|crash| {
+            all[0].details.restarts = crash;
+            let unix_ms = crash as u64 * 60_000;
+            memory.find_loops(&mut all, |_| vec![End { unix_ms, has_failed: true }], unix_ms + 5000);
+            all[0].details.is_in_loop
+        });
+        assert_eq!(found, [false, false, true]);
+    }
 
     /// `state` is Docker's, then the exit code, the restart policy and the result of the health check.
     fn container(service: &str, state: &str) -> Container {

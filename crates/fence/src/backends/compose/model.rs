@@ -40,6 +40,8 @@ pub(super) struct Service {
     pub(super) environment: BTreeMap<String, Value>,
     pub(super) ports: Vec<Value>,
     pub(super) command: Value,
+    /// Since Compose 5.3: the containers that run before it.
+    pre_start: Vec<Value>,
     scale: Value,
     deploy: Value,
     /// Whether `.env` selects none of its profiles.
@@ -66,7 +68,9 @@ impl Service {
 impl Model {
     /// Reads the user's files.
     pub(super) fn of(docker: Docker, project: &Project) -> io::Result<Self> {
-        let printed = project.compose(docker, false, &CONFIG)?.replace("$$", "$");
+        // A profile that nobody uses may lack its `env_file`. Its services cannot start then.
+        let of_active = |_| project.compose(docker, false, &CONFIG[2..]);
+        let printed = project.compose(docker, false, &CONFIG).or_else(of_active)?.replace("$$", "$");
         let mut model: Self = serde_json::from_str(&printed).map_err(|error| {
             io::Error::other(format!("the output of `docker compose config` is not understood: {error}"))
         })?;
@@ -111,7 +115,8 @@ impl Model {
     }
 
     pub(super) fn images(&self) -> BTreeSet<String> {
-        self.active().map(|(name, _)| self.image(name)).collect()
+        let before = self.active().flat_map(|(_, it)| &it.pre_start).filter_map(|it| it["image"].as_str());
+        self.active().map(|(name, _)| self.image(name)).chain(before.map(str::to_owned)).collect()
     }
 
     /// Docker's name for the source of `mount`.

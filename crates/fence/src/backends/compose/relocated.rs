@@ -90,6 +90,11 @@ impl Belongings {
 pub fn lacking(images: &BTreeSet<String>) -> io::Result<Vec<String>> {
     let docker = Docker::within(WITHIN);
     docker.require_original()?;
+    if docker.run(&["info", "--format", "{{.DockerRootDir}}"], [""; 0])?.starts_with("/var/snap/") {
+        return Err(io::Error::other(
+            "Docker is a snap, which cannot follow the links to the replicated data: install Docker's own package, or the distribution's",
+        ));
+    }
     let found = docker.inspect("image", images)?;
     Ok(images.iter().filter(|name| !found.contains_key(*name)).cloned().collect())
 }

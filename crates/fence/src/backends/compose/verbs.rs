@@ -13,7 +13,7 @@ use sitegate_host::modes::{PUBLIC_DIRECTORY, PUBLIC_FILE, ensure_directory};
 
 use super::containers::{self, Container};
 use super::docker::Docker;
-use super::events::has_ended_by_itself;
+use super::events::{has_ended_by_itself, last_ends};
 use super::health::{Memory, judge, may_recover, millis};
 use super::model::Model;
 use super::project::{Outline, Project};
@@ -123,12 +123,13 @@ pub(super) fn health(docker: Docker, project: &Project) -> io::Result<Health> {
         )));
     };
     let started = pass.lines().map(str::to_owned).collect();
-    let all = containers::inspect(docker, project)?;
+    let mut all = containers::inspect(docker, project)?;
     let before: Memory =
         serde_json::from_slice(&fs::read(memory_file(project)).unwrap_or_default()).unwrap_or_default();
     let mut memory = before.clone();
     let by_itself =
         |it: &Container| has_ended_by_itself(docker, &it.id, millis(&it.details.state.started_at));
+    memory.find_loops(&mut all, |id| last_ends(docker, id), unix_ms());
     memory.update(&all, by_itself, unix_ms())?;
     if memory != before {
         remember(project, &memory);

@@ -7,6 +7,7 @@ use sitegate_backend::config::Config as FenceConfig;
 use sitegate_backend::drivers::replica::{MARIADB, Options};
 use sitegate_host::few::few;
 use sitegate_host::modes::PRIVATE_FILE;
+use sitegate_host::tested::Tested;
 use sitegate_replica::recipe::Server;
 use sitegate_replica::recipe::mariadb::{OPTION_DIRECTORIES, SHARED_SETTINGS};
 
@@ -49,6 +50,7 @@ pub(super) const ACCESS: Access =
 pub(crate) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> {
     for (directory, options) in levels_of(fenced, MARIADB) {
         let version = server::installed_version()?;
+        Tested::MARIADB.note(&version).into_iter().for_each(|note| plan.note(note));
         require(&[("mariadb", "mariadb-client"), ("openssl", "openssl")])?;
         require(&[("mariadb-backup", "mariadb-backup")]).unwrap_or_else(|why| plan.obstacle(why));
         accounts::share_password(plan, options)?;
@@ -110,12 +112,13 @@ fn ask(
         plan.set_key("socket", socket);
     }
     let running = Running::ask(directory, socket.map(String::as_str))?;
-    let used = running
-        .as_ref()
-        .map_or(configured, |it| &it.variables)
-        .get("datadir")
-        .map_or("/var/lib/mysql", String::as_str);
-    if Path::new(used).canonicalize().ok() != directory.canonicalize().ok() {
+    let used = running.as_ref().and_then(|it| it.variables.get("datadir")).map(PathBuf::from);
+    let used = used.or_else(server::data_directory);
+    let used = used.ok_or_else(|| {
+        io::Error::other("cannot tell where MariaDB's data is: set datadir in its configuration")
+    })?;
+    if used.canonicalize().ok() != directory.canonicalize().ok() {
+        let used = used.display();
         return Err(io::Error::other(format!(
             "MariaDB's data is in {used}: pass that directory to --mariadb, and use it at both sites"
         )));

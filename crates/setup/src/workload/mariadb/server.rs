@@ -117,9 +117,14 @@ pub(super) fn configured() -> io::Result<Values> {
     options(&["--mariadbd"])
 }
 
-/// The data directory that the option files name.
+/// The data directory that the option files name, or else the one that the server was built with.
 pub(super) fn data_directory() -> Option<std::path::PathBuf> {
-    Some(Path::new(configured().ok()?.get("datadir")?).components().collect())
+    let built_in = || {
+        let program = PROGRAMS.into_iter().find_map(find)?;
+        let help = output(Command::new(program).args(["--no-defaults", "--help", "--verbose"])).ok()?;
+        help.lines().find_map(|line| Some(line.strip_prefix("datadir ")?.trim().to_owned()))
+    };
+    Some(Path::new(&configured().ok()?.remove("datadir").or_else(built_in)?).components().collect())
 }
 
 /// The options in the files of the same directory that the server reads after `file`.

@@ -47,6 +47,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> 
         for (name, path) in [("bin-dir", &options.bin_dir), ("config-file", &options.config_file)] {
             path.iter().for_each(|path| plan.set_key(name, &path.display()));
         }
+        server.untested().into_iter().for_each(|note| plan.note(note));
         let data = data(&server)?;
         plan.service().is_running = running.is_some();
         if running.is_none()
