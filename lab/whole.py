@@ -25,6 +25,8 @@ from lab.suite import RUNS, absolute
 TOOLS = {
     "booth": ('lab/get_booth.sh "$0"', ""),
     "debian": ('lab/get_debian.sh "$0"', ""),
+    "debian_12": ('lab/get_debian.sh --release 12 "$0"', ""),
+    "debian_unstable": ('lab/get_debian.sh --release unstable "$0"', ""),
     "kubernetes": ('lab/get_kubernetes.sh "$0"', ""),
     "last_release": ('ln -s "$(python3 tests/release --build-only | tail -n 1)" "$0"', ""),
     "pacemaker": ('lab/get_pacemaker.sh "$0"', ""),

@@ -43,7 +43,7 @@ jobs:
           # The release check builds the last release from the history.
           fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         if: matrix.step == 'kubernetes' || matrix.step == 'lint'
       - name: Prepare the container
         run: |

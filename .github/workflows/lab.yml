@@ -39,7 +39,7 @@ jobs:
           # Some runs build an older release from the history.
           fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         if: startsWith(matrix.run, 'kubernetes')
       - name: Prepare the container
         run: |
@@ -52,3 +52,12 @@ jobs:
         env:
           RUN: ${{ matrix.run }}
         run: python3 -B -m lab.whole /tmp/whole "$RUN" || { tail --lines 200 /tmp/whole/*.log; exit 1; }
+
+  advisories:
+    runs-on: ubuntu-24.04
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: .ci/deny advisories

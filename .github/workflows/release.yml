@@ -26,7 +26,7 @@ jobs:
           apt-get update
           apt-get install --yes --no-install-recommends dpkg-dev binutils lowdown rpm umoci
       - run: .ci/release "$GITHUB_REF_NAME" release
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.runner }}
           path: release
@@ -37,7 +37,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           path: built
       # Both builds have the manual, and the packages without programs.

@@ -4,6 +4,10 @@ import copy
 import re
 from pathlib import Path
 
+# What differs between two runs: a time of day or a date, a duration, a size, and a token, which has at least three digits.
+# PostgreSQL's version in a path is that of the hosts.
+VARIES = r"\d+(?:[:-]\d+)+|\d[\d.]* ?(?:ms|s|min|h|days?|[kMG]?B)\b|\d{3,}(?![.\d])|(?<=/postgresql/)\d+"
+
 
 class Page:
     def __init__(self, path: Path) -> None:
@@ -18,11 +22,10 @@ class Page:
         return found
 
     def expect_shown(self, has: str, said: str) -> None:
-        """Each line of output in that block is in `said`, apart from numbers, the width of columns, and what `...` leaves out."""
-        number = r"\d[\d.:]*(?: [kMG]?B\b)?"  # A size includes its unit.
+        """Each line of output in that block is in `said`, apart from what `VARIES`, the width of columns, and what `...` leaves out."""
         lines = self.block("console", has).replace("\\\n", "").splitlines()
         for line in (it for it in lines if it.strip() and not re.match(r"[$>]|(root@\w+)?# ", it)):
-            parts = (number.join(map(re.escape, re.split(number, " ".join(part.split())))) for part in line.split("..."))
+            parts = (f"(?:{VARIES})".join(map(re.escape, re.split(VARIES, " ".join(part.split())))) for part in line.split("..."))
             if not re.search(".*".join(parts), re.sub(r"[ \t]+", " ", said)):
                 raise RuntimeError(f"{self.name} shows `{line}`, but the commands have printed: {said[-2000:]}")
 

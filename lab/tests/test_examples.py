@@ -71,3 +71,12 @@ class Examples(unittest.TestCase):
         ]:
             variables = {"PATH": "/usr/bin:/bin", "SITEGATE_PROOF": proof, "SITEGATE_PREVIOUS": "paris", "SITEGATE_SITE": site}
             self.assertEqual(subprocess.check_output(["sh", "-c", script], env=variables, text=True), printed)
+
+
+class ShownOutput(unittest.TestCase):
+    def test_times_may_differ_and_counts_may_not(self):
+        page = Page(ROOT / "README.md")
+        page.blocks = [("console", "$ x\n3 of 3 tickets running since 21:30:41 (4.7 s ago), token 257, 12 MB\n")]
+        page.expect_shown("$ x", "3 of 3 tickets running since 09:00:00 (980 ms ago), token 1026, 3 kB")
+        with self.assertRaises(RuntimeError):
+            page.expect_shown("$ x", "0 of 3 tickets running since 21:30:41 (4.7 s ago), token 257, 12 MB")

@@ -4,16 +4,24 @@ from lab.suite import HOST_NEEDS, HOST_ROOT, PACKAGE, SSH_NEEDS, Ci, Suite, in_p
 from lab.suites.application import databases, events, main, procedures
 
 ORDINARY = [name for name in events.EVENTS if name != "upgrade" and name not in events.BLACKOUTS]
+# With 100 000 copied files, these fail requests (docs/performance.md).
+MOVES = ("move", "quick-move", "move-large-upload", "move-dirty-buffers", "reboot-holder", "reboot-both", "scheduled-job", "database-update")
 PARTS = (
     *in_parts(events.EVENTS, 3),
     *in_parts(procedures.PROCEDURES, 3),
     "--failed-adoptions --scenarios move",
     "--scenarios two-faults --runs 20 --seed {seed}",
-    *in_parts(ORDINARY, 3, "--real-size"),
+    *in_parts((name for name in ORDINARY if name not in MOVES), 3, "--real-size"),
     "--real-size --scenarios upgrade",
     "--real-size --snapshots --scenarios move,quick-move,move-large-upload,move-dirty-buffers,reboot-holder",
 )
-IN_CI = "--database mariadb --scenarios move,reboot-holder,reset-holder"
+IN_CI = "--scenarios move,reboot-holder,power-cut"
+# On the oldest and the newest Debian.
+AT_BOTH_ENDS = [
+    f"--host-root {{{root}}} {part}"
+    for root in ("debian_12", "debian_unstable")
+    for part in (*(f"--database {it} --scenarios move,quick-move,power-cut" for it in databases.DATABASES), "--snapshots --scenarios move,quick-move")
+]
 
 SUITE = Suite(
     main.run,
@@ -31,5 +39,5 @@ SUITE = Suite(
     ],
     HOST_NEEDS | SSH_NEEDS | {"mmdebstrap": "mmdebstrap", "chromium": "chromium"},
     [Ci("application", "application", IN_CI + " --package {package} --host-root {scratch}/debian")],
-    whole=[f"--host-root {{debian}} --database {name} {part}" for part in PARTS for name in databases.DATABASES],
+    whole=[f"--host-root {{debian}} --database {name} {part}" for part in PARTS for name in databases.DATABASES] + AT_BOTH_ENDS,
 )

@@ -59,7 +59,8 @@ DATABASES = {
         kill_backend="systemctl kill --signal=KILL mariadb",
         dirty='mariadb wiki -e "CREATE OR REPLACE TABLE dirty (seq int PRIMARY KEY, t varchar(2000));'
         " $(seq 0 49 | sed 's/.*/INSERT INTO dirty SELECT seq + & * 5000, REPEAT(MD5(seq), 62) FROM seq_1_to_5000;/')\"",
-        reinstall="systemctl stop mariadb; rm -rf /var/lib/mysql /etc/mysql/sitegate* /etc/mysql/*/60-sitegate.cnf; "
+        reinstall="systemctl stop mariadb; rm -rf /var/lib/mysql /var/lib/mariadb "
+        "/etc/mysql/sitegate* /etc/mysql/*/60-sitegate.cnf; "
         "mariadb-install-db --user=mysql --skip-test-db; systemctl start mariadb",
         program="/usr/sbin/mariadbd",
         enlarge_buffers=r"printf '[mysqld]\ninnodb_buffer_pool_size={}M\n' >/etc/mysql/conf.d/buffers.cnf; systemctl try-restart mariadb",

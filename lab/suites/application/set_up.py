@@ -39,7 +39,7 @@ $wgShowExceptionDetails = true;
 if (isset($_POST['slow'])) time_sleep_until(microtime(true) + {SLOW_S});
 """
 # Part of a deployment at each host. Otherwise the first requests after the first move build this cache, all at once.
-BUILD_CACHE = "rebuildLocalisationCache --lang en --no-database --skip-message-purge"
+BUILD_CACHE = "rebuildLocalisationCache.php --lang en --no-database --skip-message-purge"
 ADD_FILES = "for n in $(seq 100); do mkdir -p old/$n; head -c 2000000 /dev/urandom | split -a 3 -b 2000 - old/$n/; done"
 ROUND_TRIP_MS = 30
 VOLUME = "/srv/uploads"
@@ -68,12 +68,12 @@ def install(wiki: Wiki) -> None:
     wiki.shell(paris, wiki.database.create)
     database = f"--dbtype={wiki.database.driver} --dbserver=127.0.0.1 --dbname=wiki --dbuser=wiki --dbpass=wiki"
     site = "--server=http://127.0.0.1 --scriptpath=/mediawiki --confpath=/etc/mediawiki --skins=Vector --pass=a-wiki-in-the-lab"
-    wiki.shell(paris, f"php /var/lib/mediawiki/maintenance/run.php install {database} {site} Lab Admin")
+    wiki.shell(paris, f"php /var/lib/mediawiki/maintenance/install.php {database} {site} Lab Admin")
     wiki.shell(paris, wiki.database.adapt_schema)
     settings = paris.out("cat", SETTINGS_FILE) + SETTINGS
     for host in (paris, lyon):
         lab.write(host.name, SETTINGS_FILE, settings)
-        wiki.shell(host, f"runuser -u www-data -- php /var/lib/mediawiki/maintenance/run.php {BUILD_CACHE}")
+        wiki.shell(host, f"runuser -u www-data -- php /var/lib/mediawiki/maintenance/{BUILD_CACHE}")
     if lab.options.real_size:
         wiki.shell(paris, wiki.database.add_gigabyte)
         wiki.shell(paris, f"cd {UPLOADS}; {ADD_FILES}; chown -R www-data: old")
@@ -133,7 +133,7 @@ def adopt(wiki: Wiki, create: str) -> None:
 
 def protect(wiki: Wiki) -> None:
     lab = wiki.lab
-    expect(MANUAL.commands("sitegate create") == README.commands("sitegate create"), "the README shows the same command")
+    expect(MANUAL.commands("sitegate create") == README.commands("--postgres"), "the README shows the same command")
     [(_, create)] = MANUAL.commands("sitegate create")
     create = lab.adapted(replaced(create, DATABASES["postgresql"].option, wiki.database.option))
     if lab.options.snapshots:

@@ -9,5 +9,5 @@ SUITE = Suite(
     main.SCENARIOS,
     [HOST_ROOT, PACKAGE],
     HOST_NEEDS | SSH_NEEDS | {"mmdebstrap": "mmdebstrap"},
-    whole=["--host-root {debian}"],
+    whole=["--host-root {debian}", "--host-root {debian_unstable} --scenarios adoption,move,power-cut"],
 )

@@ -14,5 +14,6 @@ SUITE = Suite(
         "--host-root {debian} --scenarios " + ",".join(name for name in scenarios.SCENARIOS if name != "steady"),
         "--host-root {debian} --large-project --scenarios " + ",".join(["move", "power-cut", "power-cut-in-receive"] * 5),
         "--host-root {debian} --scenarios steady",
+        "--host-root {debian_unstable} --scenarios move,power-cut",
     ],
 )

@@ -43,7 +43,7 @@ class Row(NamedTuple):
 
 
 def install_server(host: Host) -> None:
-    fresh = "rm -rf /var/lib/mysql/*; mariadb-install-db --user=mysql --skip-test-db; systemctl enable --now mariadb"
+    fresh = "rm -rf /var/lib/mysql/* /var/lib/mariadb/*; mariadb-install-db --user=mysql --skip-test-db; systemctl enable --now mariadb"
     host.run("sh", "-ec", f"install -d -o mysql /run/mysqld; {fresh}")
 
 
