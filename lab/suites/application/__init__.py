@@ -5,7 +5,7 @@ from lab.suites.application import databases, events, main, procedures
 
 ORDINARY = [name for name in events.EVENTS if name != "upgrade" and name not in events.BLACKOUTS]
 # With 100 000 copied files, these fail requests (docs/performance.md).
-MOVES = ("move", "quick-move", "move-large-upload", "move-dirty-buffers", "reboot-holder", "reboot-both", "scheduled-job", "database-update")
+MOVES = [*(name for name in ORDINARY if "move" in name), "reboot-holder", "reboot-both", "scheduled-job", "database-update"]
 PARTS = (
     *in_parts(events.EVENTS, 3),
     *in_parts(procedures.PROCEDURES, 3),
@@ -20,7 +20,10 @@ IN_CI = "--scenarios move,reboot-holder,power-cut"
 AT_BOTH_ENDS = [
     f"--host-root {{{root}}} {part}"
     for root in ("debian_12", "debian_unstable")
-    for part in (*(f"--database {it} --scenarios move,quick-move,power-cut" for it in databases.DATABASES), "--snapshots --scenarios move,quick-move")
+    for part in (
+        *(f"--database {name} --scenarios move,quick-move,power-cut" for name in databases.DATABASES),
+        "--snapshots --scenarios move,quick-move",
+    )
 ]
 
 SUITE = Suite(

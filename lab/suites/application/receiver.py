@@ -9,11 +9,11 @@ from collections.abc import Collection, Sequence
 from typing import Any
 
 from lab import GUEST
+from lab.rig.bare_hosts import SITES, InstallLab
 from lab.rig.hosts import PATIENCE_S, Host
 from lab.rig.machine import until
 from lab.rig.network import address
 from lab.suites.application.messages import Message, is_same_cause, unended, unique
-from lab.rig.bare_hosts import InstallLab
 
 PORT = 9000
 FILE = "messages.jsonl"
@@ -31,7 +31,7 @@ class Receiver:
         (lab.shared / FILE).touch()
         lab.desk.run("systemd-run", "python3", "/srv/lab/webhook.py", str(PORT), f"/srv/lab/{FILE}", address(lab.desk.place))
         table = f'\n[notify]\nevents = "incidents"\nwebhook = "http://{address(lab.desk.place)}:{PORT}/"\nallow-http = true\n'
-        for host in (*lab.sites, lab.tiebreak):
+        for host in (*(lab.hosts[site] for site in SITES), lab.tiebreak):
             host.run("sh", "-ec", 'printf %s "$0" >>/etc/sitegate/member.toml; sitegate reload', table)
 
     def news(self) -> list[Message]:
