@@ -25,7 +25,7 @@ pub mod failure;
 pub mod files;
 pub mod hand_over;
 pub mod marks;
-mod mounts;
+pub mod mounts;
 pub mod pair;
 pub mod policy;
 pub mod primary;

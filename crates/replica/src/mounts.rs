@@ -27,6 +27,7 @@ const USERS: [&str; 3] = ["sitegate-handover", "sitegate-postgres", "sitegate-re
 pub(crate) fn keep(servers: Vec<Disks>, configuration: &Path) -> io::Result<()> {
     let suffix = instance::unit_suffix(configuration);
     let users = USERS.map(|unit| format!("{unit}{suffix}.service")).join(" ");
+    let prefix = prefix(configuration);
     let work = move || {
         let mut ordered = BTreeSet::new();
         let mut has_warned = false;
@@ -36,7 +37,7 @@ pub(crate) fn keep(servers: Vec<Disks>, configuration: &Path) -> io::Result<()> 
             let directories = Vec::from_iter(resolved.chain(written.iter().cloned()));
             let used = used(mounts::points().unwrap_or_default(), &directories);
             if !used.is_subset(&ordered) {
-                match order(&used, &users) {
+                match order(&used, &users, &prefix) {
                     Ok(()) => ordered.extend(used),
                     Err(error) if !std::mem::replace(&mut has_warned, true) => {
                         warn!("a shutdown may unmount the data before the hand-over: {error}");
@@ -50,6 +51,16 @@ pub(crate) fn keep(servers: Vec<Disks>, configuration: &Path) -> io::Result<()> 
     thread::Builder::new().spawn(work).map(drop)
 }
 
+/// The pattern of the idle units for the directory `configuration`. Stop them once it has no agent left.
+#[must_use]
+pub fn units(configuration: &Path) -> String {
+    format!("{}*.service", prefix(configuration))
+}
+
+fn prefix(configuration: &Path) -> String {
+    format!("sitegate-mounts{}.", instance::unit_suffix(configuration).replace('@', "-"))
+}
+
 /// The mount points above and below `directories`, except for the root.
 fn used(points: Vec<PathBuf>, directories: &[PathBuf]) -> BTreeSet<PathBuf> {
     let is_used =
@@ -58,10 +69,10 @@ fn used(points: Vec<PathBuf>, directories: &[PathBuf]) -> BTreeSet<PathBuf> {
 }
 
 /// Makes systemd stop the units `users` before it unmounts `points`.
-fn order(points: &BTreeSet<PathBuf>, users: &str) -> io::Result<()> {
+fn order(points: &BTreeSet<PathBuf>, users: &str, prefix: &str) -> io::Result<()> {
     let mut hasher = DefaultHasher::new();
     (points, users).hash(&mut hasher);
-    let unit = format!("sitegate-mounts-{:x}.service", hasher.finish());
+    let unit = format!("{prefix}{:x}.service", hasher.finish());
     // An earlier run of the agent may have started it.
     if run("systemctl", ["is-active", &unit]).is_ok() {
         return Ok(());

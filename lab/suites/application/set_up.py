@@ -4,6 +4,7 @@ import itertools
 import time
 
 from lab import ROOT
+from lab.rig import systemd
 from lab.rig.bare_hosts import DESK
 from lab.rig.hosts import PATIENCE_S, expect
 from lab.rig.machine import until
@@ -136,6 +137,8 @@ def protect(wiki: Wiki) -> None:
     expect(MANUAL.commands("sitegate create") == README.commands("--postgres"), "the README shows the same command")
     [(_, create)] = MANUAL.commands("sitegate create")
     create = lab.adapted(replaced(create, DATABASES["postgresql"].option, wiki.database.option))
+    if (systemd.host_root() / "var/lib/mariadb").is_dir():
+        create = create.replace("--mariadb", "--mariadb /var/lib/mariadb")
     if lab.options.snapshots:
         create = replaced(create, f"--files {UPLOADS}", f"--snapshots {VOLUME}")
     for host in lab.sites:

@@ -65,7 +65,11 @@ pub fn stop_all(directory: &Path) -> Result<Vec<String>, Failure> {
             stopped.push(unit);
         }
     }
-    Ok(stopped)
+    release_mounts(directory).map(|()| stopped)
+}
+
+fn release_mounts(directory: &Path) -> Result<(), Failure> {
+    systemctl(&["stop", &sitegate_replica::mounts::units(directory)]).map(drop).map_err(failed)
 }
 
 /// Makes the agents let go of the `removed` resources at once, and disables an agent that has none left.
@@ -76,6 +80,9 @@ pub(crate) fn refresh_agents(directory: &Path, removed: &FenceConfig) -> Result<
         let verb: &[&str] =
             if needed.contains(&agent) { &["try-restart"] } else { &["disable", "--quiet", "--now"] };
         systemctl(&[verb, &[&unit]].concat()).map_err(failed)?;
+        if needed.is_empty() {
+            release_mounts(directory)?;
+        }
     }
     Ok(())
 }

@@ -97,9 +97,8 @@ impl Standby {
         let pair = &context.instance.pair;
         let marked = view.and_then(|view| view.peer_system.or(view.own_system));
         let token = view.map(|view| view.ticket.token);
-        // A clone of a host may have the identifier too. A site that was dead during an adoption still has its old mark.
-        let is_unmarked = |view: &View| view.own_system.is_none() || view.own_system != marked;
-        let is_superseded = server.has(Flag::Original) && view.is_some_and(is_unmarked);
+        // A clone of a host may have the identifier too.
+        let is_superseded = server.has(Flag::Original) && view.is_some_and(|view| view.own_system.is_none());
         let observed = Observed {
             role,
             has_data: marked.is_none() || (server.data_set()? == marked && !is_superseded),
@@ -152,7 +151,7 @@ impl Standby {
             Step::Copy
                 if !observed.has_data
                     && !server.has(Flag::Copying)
-                    && !is_superseded
+                    && !server.has(Flag::Original)
                     && !server.recipe.can("empty", QUICK).await? =>
             {
                 let directory = server.directory.display();
