@@ -27,7 +27,7 @@ pub mod time;
 mod transfer;
 
 pub use account::Account;
-pub(crate) use alarms::Alarms;
+pub(crate) use alarms::{Alarms, during_recovery};
 pub(crate) use fold::{example, fold, retell};
 pub(crate) use holders::{Change, Holders};
 pub use log::EVENTS_MAX;

@@ -18,7 +18,8 @@ from lab.suites.workloads.postgres.lab import VERSION, PostgresLab
 
 BACKUPS = Page(ROOT / "docs/backups.md")
 # The administrator stops the wiki, and sitegate does not watch it meanwhile.
-BY_HAND = UNPLANNED._replace(longest_wait_s=math.inf, health_wrong_s=math.inf, kept_copies=2)
+# A group that is handed back is not watched, so the operator's own stop of it pages nobody.
+BY_HAND = UNPLANNED._replace(longest_wait_s=math.inf, health_wrong_s=math.inf, kept_copies=2, missed_pages=math.inf)
 EXTRACT = "tar -C / --skip-old-files --keep-directory-symlink -xf /srv/lab/old.tar; ldconfig"
 
 

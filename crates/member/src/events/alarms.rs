@@ -19,6 +19,8 @@ const LINGER_MS: u64 = 10_000;
 const CALM_AFTER_MS: u64 = 30_000;
 /// How long problems count as the aftermath of a cause that has ended, in ms. Then they are incidents of their own.
 const AFTERMATH_MS: u64 = 300_000;
+/// How long a member may take to run its tickets again after a restart, in ms, until that is an outage.
+const RESUMES_WITHIN_MS: u64 = 8000;
 /// How many ids an incident remembers.
 const IDS_MAX: usize = 16;
 
@@ -341,6 +343,19 @@ impl Alarm {
             ..Event::new(id, time::format(now_ms), kind, text)
         }
     }
+}
+
+/// `problems` while some tickets are not running. A restart that the services do not follow soon is critical, although
+/// each step of their start is still within its own grace.
+pub(crate) fn during_recovery(problems: &[Problem], now_ms: u64) -> Vec<Problem> {
+    let is_unexplained = !problems.iter().any(|it| it.id.is_outage());
+    let mut problems = problems.to_vec();
+    for restart in problems.iter_mut().filter(|it| is_unexplained && it.id == ProblemId::MemberRestarted) {
+        if time::parse(&restart.started_at).is_some_and(|at| now_ms.saturating_sub(at) >= RESUMES_WITHIN_MS) {
+            restart.severity = Severity::Critical;
+        }
+    }
+    problems
 }
 
 /// Whether people still know of a state that was last seen at `seen_ms` after its announcement, and now `holds` or not.

@@ -98,6 +98,9 @@ fn incidents(api: &Api, problems: &[Problem]) -> Vec<Event> {
     let is_informed = informed.is_some();
     let do_all_run = informed.and_then(|it| api.monitor.running(it)).is_some_and(|it| it.others.count == 0);
     let impact = snapshot.and_then(|snapshot| api.impact(&Observed { snapshot, now: now() }, problems));
+    let recovering =
+        (is_informed && !do_all_run).then(|| crate::events::during_recovery(problems, unix_ms()));
+    let problems = recovering.as_deref().unwrap_or(problems);
     let names = &api.shared.names;
     events.with_alarms(|alarms| {
         if names.all().count() > 1 {

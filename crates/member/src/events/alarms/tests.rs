@@ -144,3 +144,10 @@ fn a_blackout_ends_only_when_the_tickets_run_again() {
     });
     assert_eq!(Vec::from_iter(seconds), [1, 3649]);
 }
+
+#[test]
+fn a_restart_is_critical_if_the_services_do_not_follow_soon() {
+    let restart = [Problem { started_at: time::format(1000), ..example("member-restarted", "paris", None) }];
+    let severities = [5000, 10_000].map(|now_ms| during_recovery(&restart, now_ms).remove(0).severity);
+    assert_eq!(severities, [Severity::Warning, Severity::Critical]);
+}
