@@ -9,7 +9,7 @@ sitegate=${1:?usage: tests/recipes.sh PROGRAMS [OPTION...]}/sitegate
 shift
 root=$(realpath "$(dirname "$0")/..")
 env --chdir="$root" python3 -B -m tests.files_recipe
-env --chdir="$root" python3 -B -m tests.snapshots_recipe
+env --chdir="$root" SITEGATE_REPLICA="$(realpath "$sitegate-replica")" python3 -B -m tests.snapshots_recipe
 # CI, which picks stories, has the lab's suite of that name instead.
 [ "$#" != 0 ] || "$sitegate" recipe test snapshots
 "$sitegate" recipe test files "$@"

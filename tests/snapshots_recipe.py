@@ -1,4 +1,7 @@
-"""The verbs of the recipe `snapshots` on real btrfs. Needs root, btrfs-progs, zstd and socat: python3 -m tests.snapshots_recipe"""
+"""The verbs of the recipe `snapshots` on real btrfs: python3 -m tests.snapshots_recipe
+
+Needs root, btrfs-progs, zstd, socat, and a debug build or SITEGATE_REPLICA.
+"""
 
 import os
 import stat

@@ -34,6 +34,7 @@ class Site:
         (self.data / ".sitegate-id").write_text(f"{DATA_SET}\n")
         self.variables = {name: str(folder) for name, folder in folders.items()}
         self.variables |= {"PATH": os.environ["PATH"], "RECIPE_TEST": "yes", "SITEGATE_PEER": "127.0.0.1"}
+        self.variables["SITEGATE_REPLICA"] = os.environ.get("SITEGATE_REPLICA", str(ROOT / "target/debug/sitegate-replica"))
         # The words in front of each verb.
         self.prefix: Sequence[str] = ()
 
