@@ -68,6 +68,7 @@ mutants! {
         NewestDataReleased = "newest-data-released": "a holder that has crashed releases replicated data to the preferred site";
         LapseOverlooked = "lapse-overlooked": "a site that has only lacked quorum releases its ticket, and waits for better ranks";
         OutageMovesTicket = "outage-moves-ticket": "a site that regains quorum races the last holder";
+        DeafSiteOutbids = "deaf-site-outbids": "a site that hears no quorum keeps raising its ballot, and delays the failover";
         BlipCountsAsTakeover = "blip-counts-as-takeover": "taking a ticket back after a lack of quorum counts towards takeover-limit";
         AdoptedValueGuardedFromStart = "adopted-value-guarded-from-start": "a member that trusts its disk guards a newer lease from its own start";
         HolderGetsHeadStart = "holder-gets-head-start": "a grant to the holder delays its successor";
@@ -295,6 +296,7 @@ mutants! {
         GroupStranded = "group-stranded": "a group that has moved once stays at a broken site to which a failover has brought it";
         LeaderLeavesFollower = "leader-leaves-follower": "a leader moves to a site that has lost a critical follower's prerequisite during the stop";
         SplitGroupStays = "split-group-stays": "a group that has moved once stays at a site where a critical follower may not run";
+        OldLeaseMovesGroup = "old-lease-moves-group": "a group moves on while a critical follower only waits for its lease at the lost site";
         HealthyGroupMoves = "healthy-group-moves": "a group moves although its critical followers run";
         StoppedBeforeFollowers = "stopped-before-followers": "a leader that is given up is stopped while its followers run";
         RestartedUnderFollowers = "restarted-under-followers": "an ill leader is restarted while its followers run";

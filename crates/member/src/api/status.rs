@@ -238,7 +238,7 @@ impl Api {
                 // The member's packets relate its boot clock to this one, and its report has the time of day
                 // at which that clock began.
                 let boot_began_ms = i128::from(unix_ms()) - i128::from(boot_ns() / 1_000_000);
-                let ahead_ns = self.shared.suspicion.ahead(id, link.report_source.1);
+                let ahead_ns = self.shared.suspicion.ahead(id, link.report_boot);
                 let ahead_ms =
                     ahead_ns.map(|ns| ns / 1_000_000 + i128::from(report.boot_began_ms) - boot_began_ms);
                 (report, ahead_ms.and_then(|ms| i64::try_from(ms).ok()))

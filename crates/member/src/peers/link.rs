@@ -27,6 +27,9 @@ const DETOUR_BYTES_MAX: usize = 4096;
 /// few seconds.
 const ONE_WAY_AFTER: Duration = Duration::from_secs(7);
 
+/// The last report on each open connection from the member, by its number, with the boot of the sender's host.
+type Reports = BTreeMap<u64, (Arc<PeerReport>, u128)>;
+
 /// The connections with one member, in both directions.
 #[derive(Debug)]
 pub(super) struct Link {
@@ -34,6 +37,7 @@ pub(super) struct Link {
     pub(super) name: MemberName,
     pub(super) outboxes: BTreeMap<Lane, Outbox>,
     state: Mutex<LinkState>,
+    reports: Mutex<Reports>,
     heartbeats: Mutex<Heartbeats>,
     round_trips: Mutex<RoundTrips>,
     pub(super) histogram: Arc<Times<RoundTripScale>>,
@@ -81,8 +85,8 @@ pub struct LinkState {
     pub replaced_silent: Option<Instant>,
     /// The peer's last report.
     pub report: Option<Arc<PeerReport>>,
-    /// The number of the connection that brought the report, and the boot of the member's host.
-    pub report_source: (u64, u128),
+    /// The boot of the host that sent the report.
+    pub report_boot: u128,
 }
 
 /// A member's versions of the wire and of the program.
@@ -181,6 +185,7 @@ impl Link {
             name,
             outboxes: Lane::ALL.map(|lane| (lane, Outbox::new(lane))).into(),
             state: Mutex::default(),
+            reports: Mutex::default(),
             heartbeats: Mutex::default(),
             round_trips: Mutex::default(),
             histogram: Arc::default(),
@@ -237,15 +242,25 @@ impl Link {
         });
     }
 
-    /// Records a report, unless a newer connection has brought one: a replaced connection still delivers what
-    /// it holds.
+    /// Records the report that `connection` has brought from a host in the boot `boot`.
     pub(super) fn reported(&self, report: PeerReport, connection: u64, boot: u128) {
-        self.with_state(|state| {
-            if connection >= state.report_source.0 {
-                state.report = Some(Arc::new(report));
-                state.report_source = (connection, boot);
-            }
-        });
+        self.change_reports(|reports| drop(reports.insert(connection, (Arc::new(report), boot))));
+    }
+
+    /// Records that `connection` from the member has ended.
+    pub(super) fn ended(&self, connection: u64) {
+        self.change_reports(|reports| drop(reports.remove(&connection)));
+        self.with_state(|state| state.one_way_since = Some(Instant::now()));
+    }
+
+    /// The newest open connection's report counts. A replaced connection still delivers what it holds, and a daemon
+    /// does not repeat its report when a second one with its name has come and gone.
+    fn change_reports(&self, change: impl FnOnce(&mut Reports)) {
+        let mut reports = self.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        change(&mut reports);
+        if let Some((report, boot)) = reports.values().next_back() {
+            self.with_state(|state| (state.report, state.report_boot) = (Some(Arc::clone(report)), *boot));
+        }
     }
 
     pub(super) fn measured(&self, round_trip: Duration) {
@@ -297,6 +312,21 @@ impl Link {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn report_of_a_second_daemon_ends_with_its_connection() {
+        let link = Link::new(MemberId::new(2).unwrap(), "lyon".parse().unwrap());
+        let report = |presence| PeerReport { presence, ..crate::example::report() };
+        let shown = || link.with_state(|state| state.report.as_ref().map(|it| it.presence));
+        link.reported(report(10), 1, 0);
+        link.reported(report(20), 2, 0);
+        link.reported(report(11), 1, 0);
+        assert_eq!(shown(), Some(20), "the newer connection counts");
+        link.ended(2);
+        assert_eq!(shown(), Some(11));
+        link.ended(1);
+        assert_eq!(shown(), Some(11), "the last report stays");
+    }
 
     #[test]
     fn a_lane_that_is_down_is_stood_in_for() {

@@ -333,7 +333,7 @@ impl<'p> Served<'p> {
 impl Drop for Served<'_> {
     fn drop(&mut self) {
         self.link.called[&self.greeted.lane].send_if_modified(|open| open.remove(&self.number));
-        self.link.with_state(|state| state.one_way_since = Some(Instant::now()));
+        self.link.ended(self.number);
     }
 }
 

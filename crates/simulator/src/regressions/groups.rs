@@ -2,7 +2,7 @@
 
 use sitegate_assess::Facts;
 use sitegate_protocol::{
-    Asked, Change, Comparison, Conditions, Date, Dependencies, Needs, Note, OnlyIf, Prerequisite, Span,
+    Asked, Change, Comparison, Conditions, Date, Dependencies, Needs, Note, OnlyIf, Prerequisite, Role, Span,
     StandbyMode, TicketName, WithoutQuorum,
 };
 use sitegate_sans_io::site::SiteFault;
@@ -71,6 +71,17 @@ fn critical_follower_moves_its_group_after_failover_after() {
     let took = s.wait_for(7 * SECOND, "app runs at lyon", |s| runs(s, LYON, &app()));
     assert!(took >= 5 * SECOND, "{took}");
     assert!(!s.noted(PARIS, |note| matches!(note, Note::Lost(..))), "the move is an orderly one");
+}
+
+#[test]
+fn follower_that_waits_for_its_longer_lease_moves_no_group() {
+    let mut plan = edit_ticket(group(true), &app(), |app| app.expire = Span::from_secs(30));
+    plan.members[TIEBREAK].role = Role::Site;
+    plan.settings.members.insert(id_of(TIEBREAK), Role::Site);
+    let mut s = running_with(plan, PARIS);
+    s.world.power_off(PARIS);
+    s.wait_for(40 * SECOND, "app runs at lyon", |s| runs(s, LYON, &app()));
+    assert_eq!(s.acquisitions_of_db(), 2);
 }
 
 #[test]

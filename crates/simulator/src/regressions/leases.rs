@@ -77,6 +77,21 @@ fn a_deaf_holder_is_failed_over_in_one_and_a_half_e_and_a() {
     assert!(took > lease, "{took}");
 }
 
+#[test]
+fn deaf_holder_raises_no_ballot_and_takes_its_ticket_back_once_it_hears() {
+    let mut s = Stage::held();
+    s.run(3 * SECOND);
+    s.world.kill_member(LYON);
+    s.cut(TIEBREAK, PARIS, 60 * SECOND);
+    s.run(10 * SECOND);
+    let promised =
+        |s: &Stage| s.world.nodes[TIEBREAK].disk.durable.registers[&Key::Ownership(db())].promised();
+    let first = promised(&s);
+    s.run(49 * SECOND);
+    assert_eq!((s.holder(), promised(&s)), (None, first));
+    s.wait_for(3 * SECOND, "paris holds again", |s| s.holder() == Some(PARIS));
+}
+
 /// Every member reloads a configuration with a different E.
 fn reload(s: &mut Stage, expire: Span) {
     for i in 0..s.world.nodes.len() {

@@ -5,6 +5,7 @@
 
 use alloc::vec::Vec;
 
+use sitegate_mutant::planted;
 use sitegate_types::{Now, Span};
 
 use super::takers;
@@ -84,7 +85,13 @@ fn condition(cx: &Context, now: Now, ticket: &TicketName, local: &Local, may_sta
                 cx.intent(ticket).map_or(Occasion::Takeover, |it| Occasion::of(it, cx.me(), last, false));
             let is_hindered = matches!(local.readiness, Readiness::Failed(_))
                 || cx.firm_hindrance(now, ticket, true, occasion).is_some();
-            Condition::Unheld { is_hindered }
+            // Every other site would have to wait for that lease too.
+            let awaits_lease = cx.ownership(ticket).held().is_some_and(|it| it.site != cx.me());
+            if awaits_lease && !is_hindered && !planted!(OldLeaseMovesGroup) {
+                Condition::Starts
+            } else {
+                Condition::Unheld { is_hindered }
+            }
         }
     }
 }

@@ -34,7 +34,7 @@ pub(super) struct Follower {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Condition {
     Runs,
-    /// It is starting, or waits for the start of another ticket.
+    /// It is starting, or waits for the start of another ticket, or for the end of its lease at another site.
     Starts,
     /// It has no lease, although its leader runs. `is_hindered` means that this site cannot acquire one.
     Unheld {

@@ -6,6 +6,7 @@ use sitegate_types::{Boot, Guard, Now, Span};
 use super::Site;
 use crate::attributes::Occasion;
 use crate::ids::{Ballot, MemberId, TicketName, Token};
+use crate::key::Key;
 use crate::member::consensus::round::{Aim, Phase};
 use crate::member::leases::readiness::{self, CHECK_AGAIN};
 use crate::member::leases::related::Started;
@@ -225,14 +226,29 @@ impl Site<'_> {
         {
             return self.withdraw(ticket);
         }
-        if readiness::is_ready(self.cx, now, ticket, local, soonest) {
-            self.begin_or_wait(now, ticket, rank, Aim::Acquire, soonest);
-            if self.proposer.round_for(ticket).is_some() {
-                local.looked = Some(now.boot);
-            }
-        } else {
-            self.withdraw(ticket);
+        if !readiness::is_ready(self.cx, now, ticket, local, soonest) {
+            return self.withdraw(ticket);
         }
+        if self.has_tried_without_quorum(ticket) {
+            return soonest.boot(now.boot.plus(self.cx.settings.timing.retry()));
+        }
+        self.begin_or_wait(now, ticket, rank, Aim::Acquire, soonest);
+        if self.proposer.round_for(ticket).is_some() {
+            local.looked = Some(now.boot);
+        }
+    }
+
+    /// Whether this site hears no quorum, and its round for the ticket has ended. It may be deaf but not mute, and
+    /// then a higher ballot would only outbid the sites that can win.
+    fn has_tried_without_quorum(&self, ticket: &TicketName) -> bool {
+        if !self.heartbeats.has_lost_quorum() || self.proposer.round_for(ticket).is_some() {
+            return false;
+        }
+        let (key, memory) = (Key::Ownership(ticket.clone()), &self.cx.memory);
+        let promised = memory.promised(&key);
+        promised.is_of(self.cx.me())
+            && memory.accepted(&key).is_some_and(|it| it.ballot < promised)
+            && !planted!(DeafSiteOutbids)
     }
 
     /// Whether a ticket in `after` keeps this site from trying now. Delaying only the start would not do: for
