@@ -16,6 +16,6 @@ SUITE = Suite(
         at_once(1),
         option("--slow", "seconds that the database takes to start in `year`", type=int, default=50),
     ],
-    CLUSTER_NEEDS | HOST_NEEDS | SSH_NEEDS | {"pcs": "pcs"},
+    CLUSTER_NEEDS | HOST_NEEDS | SSH_NEEDS | {"pcs": "pcs", "crm": "crmsh"},
     whole=[f"--runs 1 --booth {{booth}} --scenarios {name}{stack}" for name in main.SCENARIOS for stack in STACKS],
 )

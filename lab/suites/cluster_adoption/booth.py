@@ -1,6 +1,7 @@
 """Debian's booth, set up by `pcs booth`, with a ticket at each site."""
 
 import shutil
+from functools import partial
 
 from lab import ROOT
 from lab.rig.bare_hosts import DESK
@@ -9,6 +10,7 @@ from lab.rig.machine import until
 from lab.rig.network import address
 from lab.rig.page import Page
 from lab.suites.cluster_adoption.clusters import Clusters
+from lab.suites.cluster_adoption.scenarios import Moment, cut, interrupt, kill
 from lab.suites.maintenance.sites import SLOW_S
 
 FROM_BOOTH = Page(ROOT / "docs/from-booth.md")
@@ -22,13 +24,14 @@ cd /srv/lab/booth/root && cp --parents usr/lib/systemd/system*/booth* usr/lib/oc
 mkdir -p /etc/booth"""
 
 
-def set_up(lab: Clusters) -> None:
+def set_up(lab: Clusters, books: str = "before-acquire-handler=/bin/true") -> str:
+    """Returns the manual's command. `books` is an option of that ticket."""
     first, members = lab.hosts["paris1"], [*lab.all_nodes(), lab.tiebreak]
     shutil.copytree(lab.options.booth, lab.shared / "booth", symlinks=True)
     lab.on_each(members, lambda host: host.sh(INSTALL))
     first.sh(f"pcs booth setup sites {' '.join(FLOATING.values())} arbitrators {address(lab.tiebreak.place)} --force")
     first.sh(f"pcs booth ticket add db expire={EXPIRE_S} timeout=1 'attr-prereq=auto replica eq ok'")
-    first.sh(f"pcs booth ticket add books expire={EXPIRE_S} timeout=1 'before-acquire-handler=/bin/true'")
+    first.sh(f"pcs booth ticket add books expire={EXPIRE_S} timeout=1 {books}")
     first.sh(f"tar -cf /srv/lab/booth.tar /etc/booth && cp /etc/booth/booth.conf {DESK}")
     lab.on_each(members, lambda host: host.sh("tar -C / -xf /srv/lab/booth.tar"))
     # Debian's unit runs an instance for each configuration.
@@ -40,6 +43,11 @@ def set_up(lab: Clusters) -> None:
         until(f"booth grants {ticket}", lambda grant=grant: first.run("sh", "-c", grant, check=False).returncode == 0, PATIENCE_S)
     for floating in FLOATING.values():
         first.sh(f"geostore set -s {floating} -t db replica ok")
+    names = {"10.0.0.21": FLOATING["paris"], "10.0.0.22": FLOATING["lyon"], "10.0.0.3": address(lab.tiebreak.place)}
+    command: str = FROM_BOOTH.commands("--adopt")[-1][1]
+    for example, real in names.items():
+        command = command.replace(f"{example}=", f"{real}=")
+    return command
 
 
 def expect_booth(lab: Clusters) -> None:
@@ -50,11 +58,7 @@ def expect_booth(lab: Clusters) -> None:
 
 
 def replaced(lab: Clusters) -> None:
-    set_up(lab)
-    names = {"10.0.0.21": FLOATING["paris"], "10.0.0.22": FLOATING["lyon"], "10.0.0.3": address(lab.tiebreak.place)}
-    command = FROM_BOOTH.commands("--adopt")[-1][1]
-    for example, real in names.items():
-        command = command.replace(f"{example}=", f"{real}=")
+    command = set_up(lab)
     with lab.without_gap(**HOLDERS):
         lab.do("$", f"{command} --dry-run", says="would stop and disable booth-booth-service")
         lab.do("$", "sed -i.good 's|/bin/true|/bin/false|' booth.conf")
@@ -63,5 +67,33 @@ def replaced(lab: Clusters) -> None:
         lab.do("$", f"mv booth.conf.good booth.conf; {command}", says="SITEGATE OK", within_s=SLOW_S)
         lab.do("$", command, says="Nothing was changed")
         lab.do("$", "sitegate attr get db replica --site lyon", says="ok")
+    lab.expect_healthy()
+    lab.do("$", "sitegate drill db --ssh </dev/null", 2, "loss-policy=fence, so Pacemaker shoots")
+    lab.move_and_cut(*HOLDERS)
+
+
+def moments(command: str) -> list[Moment]:
+    """The files are there; booth is being stopped; sitegate has the ticket."""
+    signs = [
+        "test -e /etc/sitegate/fenced.toml",
+        "crm_resource --resource booth-booth-service --meta --get-parameter target-role | grep -q Stopped",
+        "crm_ticket --ticket db --get-attr sitegate-token",
+    ]
+    return [(command, sign) for sign in signs]
+
+
+def killed(lab: Clusters) -> None:
+    """books is a manual ticket here."""
+    command = set_up(lab, "mode=manual --force")
+    with lab.without_gap(**HOLDERS):
+        interrupt(lab, kill, moments(command))
+    lab.expect_healthy()
+    lab.do("$", "sitegate move books --to paris")
+    lab.expect_at("paris", "books")
+    lab.do("$", "sitegate status books", says="manual")
+
+
+def power_cut(lab: Clusters) -> None:
+    interrupt(lab, partial(cut, holders=HOLDERS), moments(set_up(lab)))
     lab.expect_healthy()
     lab.move_and_cut(*HOLDERS)

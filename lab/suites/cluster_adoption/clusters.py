@@ -38,7 +38,7 @@ class Clusters(Sites, Bare):
 
     def cib(self, site: str) -> str:
         """Without booth, only `target-role` keeps lyon from running the resources."""
-        has_booth = self.options.scenarios == "booth"
+        has_booth = self.options.scenarios.startswith("booth")
         stopped, unpromoted = ("Started", "Started") if site == "paris" or has_booth else ("Stopped", "Unpromoted")
         if self.options.scenarios == "year":
             return with_stonith(shop(site, self.options.slow, stopped), "")
@@ -88,9 +88,10 @@ class Clusters(Sites, Bare):
         self.expect_no_reset()
 
     def expect_accepted(self) -> None:
-        """Pacemaker, pcs and sitegate have no complaint."""
+        """Pacemaker, pcs, crmsh and sitegate have no complaint. crmsh prints XML for what it cannot parse."""
         for node in self.all_nodes():
             said = node.sh("crm_verify --live-check 2>&1 && pcs constraint --full 2>&1 >/dev/null && sitegate check 2>&1 >/dev/null")
+            said += node.sh("crm configure verify 2>&1; crm --display=plain configure show 2>&1 | grep -E '^(xml|WARN|ERROR)' || true")
             expect(not said, f"{node.name} has no warning: {said}")
         self.expect_healthy()
 

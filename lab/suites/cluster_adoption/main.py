@@ -9,7 +9,7 @@ from lab.rig.hosts import Say, chosen, start_parts
 from lab.suites.cluster_adoption import booth, scenarios
 from lab.suites.cluster_adoption.clusters import Clusters
 
-SCENARIOS = scenarios.SCENARIOS | {"booth": booth.replaced}
+SCENARIOS = scenarios.SCENARIOS | {"booth": booth.replaced, "booth-killed": booth.killed, "booth-power-cut": booth.power_cut}
 
 
 def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
@@ -19,7 +19,7 @@ def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
 
 def run(options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Callable[..., Any], say: Say) -> int:
     names = chosen(options, list(SCENARIOS), say)
-    if "booth" in names and not options.booth:
-        say("error: the scenario booth needs --booth")
+    if any(name.startswith("booth") for name in names) and not options.booth:
+        say("error: the scenarios with booth need --booth")
         return 2
     return start_parts(options, directory, spawn, wait, {name: [name] for name in names}) if names else 2

@@ -1,6 +1,7 @@
 """Clusters that have had no arbiter."""
 
 from collections.abc import Callable
+from functools import partial
 
 from lab.rig.bare_hosts import DESK
 from lab.rig.hosts import PATIENCE_S, Host, expect
@@ -14,6 +15,16 @@ CREATE = PACEMAKER.commands("sitegate create")[0][1]
 ADD = "sitegate ticket add books --pacemaker ledger-clone --adopt"
 UNDONE = "all changes are undone"
 AT_PARIS = {"db": "paris", "books": "paris"}
+
+Strike = Callable[[Clusters], None]
+# A command, and a test that passes on a node of paris once the command has got so far.
+Moment = tuple[str, str]
+# The members run; the resource is shielded; it has the ticket.
+MOMENTS = [
+    (CREATE, "systemctl is-active sitegate-deputy"),
+    (CREATE, "cibadmin --query | grep -q 'name=\"sitegate-shielded\" value=\"db\"'"),
+    (ADD, "crm_ticket --ticket books --get-attr sitegate-token"),
+]
 
 
 def create(lab: Clusters) -> None:
@@ -50,21 +61,33 @@ def undone(lab: Clusters) -> None:
     lab.expect_accepted()
 
 
-def interrupt(lab: Clusters, strike: Callable[[Clusters], None]) -> None:
-    """Strikes once the members run, once the resource is shielded, and once it has the ticket."""
+def interrupt(lab: Clusters, strike: Strike, moments: list[Moment]) -> None:
+    """Strikes at each moment. A command is repeated to its end before the next one begins."""
     node = lab.hosts["paris2"]
-    moments = [
-        (CREATE, "systemctl is-active sitegate-deputy"),
-        (CREATE, "cibadmin --query | grep -q 'name=\"sitegate-shielded\" value=\"db\"'"),
-        (ADD, "crm_ticket --ticket books --get-attr sitegate-token"),
-    ]
-    for number, (command, sign) in enumerate(moments):
+    for (command, sign), following in zip(moments, [*moments[1:], ("", "")], strict=True):
         lab.desk.run("systemd-run", "--unit=command", "--collect", "--setenv=HOME=/root", "sh", "-c", f"cd {DESK}; {command}")
         node.sh(f"for n in $(seq 3000); do {sign} >/dev/null 2>&1 && exit; sleep 0.02; done; exit 1", timeout=2 * PATIENCE_S)
         strike(lab)
         until("the command has ended", lambda: not lab.desk.is_active("command"), 3 * PATIENCE_S)
-        if number:
-            lab.do("$", command, says="SITEGATE ")
+        if following[0] != command:
+            lab.do("$", command, says="SITEGATE ", within_s=SLOW_S)
+
+
+def kill(lab: Clusters) -> None:
+    lab.desk.run("systemctl", "kill", "--signal=KILL", "command")
+    lab.hold(lab.times.expire_s + 5)
+
+
+def cut(lab: Clusters, holders: dict[str, str]) -> None:
+    node = lab.hosts["paris1"]
+    node.end()
+    until("Pacemaker has fenced the node", lambda: node.name in lab.shot, PATIENCE_S)
+    for ticket, site in holders.items():
+        lab.expect_at(site, ticket)
+    until("the command has ended", lambda: not lab.desk.is_active("command"), 3 * PATIENCE_S)
+    node.boot()
+    lab.shot.clear()
+    lab.expect_online()
 
 
 def expect_finished(lab: Clusters) -> None:
@@ -76,28 +99,13 @@ def expect_finished(lab: Clusters) -> None:
 
 
 def killed(lab: Clusters) -> None:
-    def kill(lab: Clusters) -> None:
-        lab.desk.run("systemctl", "kill", "--signal=KILL", "command")
-        lab.hold(lab.times.expire_s + 5)
-
     with lab.without_gap(**AT_PARIS):
-        interrupt(lab, kill)
+        interrupt(lab, kill, MOMENTS)
     expect_finished(lab)
 
 
 def power_cut(lab: Clusters) -> None:
-    def cut(lab: Clusters) -> None:
-        node = lab.hosts["paris1"]
-        node.end()
-        until("Pacemaker has fenced the node", lambda: node.name in lab.shot, PATIENCE_S)
-        for ticket in AT_PARIS:
-            lab.expect_at("paris", ticket)
-        until("the command has ended", lambda: not lab.desk.is_active("command"), 3 * PATIENCE_S)
-        node.boot()
-        lab.shot.clear()
-        lab.expect_online()
-
-    interrupt(lab, cut)
+    interrupt(lab, partial(cut, holders=AT_PARIS), MOMENTS)
     expect_finished(lab)
 
 

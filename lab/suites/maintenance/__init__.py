@@ -4,8 +4,6 @@ from lab.suite import CLUSTER_NEEDS, HOST_NEEDS, PACKAGE, RUNS, STACK, Ci, Suite
 from lab.suites.maintenance import faults, main, year
 
 STACKS = ("", " --cluster-stack {pacemaker}")
-# `second-daemon` shows a documented limit, and fails.
-PASSING_FAULTS = [name for name in faults.SCENARIOS if name != "second-daemon"]
 
 SUITE = Suite(
     main.run,
@@ -22,6 +20,6 @@ SUITE = Suite(
     [Ci("pacemaker", "pacemaker-3", "--runs 1 --slow 22 --scenarios node-standby --cluster-stack {scratch}/stack --package {package}")],
     whole=[
         *(f"--runs 1 --nodes {nodes} --scenarios {','.join(year.SCENARIOS)}{stack}" for nodes in (2, 3) for stack in STACKS),
-        *(f"--runs 1 --nodes 3 --slow 25 --scenarios {','.join(PASSING_FAULTS)}{stack}" for stack in STACKS),
+        *(f"--runs 1 --nodes 3 --slow 25 --scenarios {','.join(faults.SCENARIOS)}{stack}" for stack in STACKS),
     ],
 )
