@@ -10,6 +10,7 @@ from functools import partial
 from typing import NamedTuple
 
 from lab import ROOT
+from lab.rig import cost
 from lab.rig.hosts import PATIENCE_S, Host, expect
 from lab.rig.machine import until
 from lab.rig.network import Network, address
@@ -49,6 +50,8 @@ class Event(NamedTuple):
     # Gets the holder and the standby.
     happen: Callable[[Wiki, Host, Host], object]
     limits: Figures
+    # Runs before the clients' record begins.
+    prepare: Callable[[Wiki], None] | None = None
 
 
 def move(wiki: Wiki, _: Host, standby: Host) -> None:
@@ -185,6 +188,13 @@ def strain_disk(wiki: Wiki, holder: Host, _: Host) -> None:
     token = wiki.lab.tiebreak.ticket("db")["token"]
     wiki.disks[holder].strain(FAILOVER_S + START_S)
     expect(wiki.lab.tiebreak.ticket("db")["token"] == token, "a slow and nearly full disk moves nothing")
+
+
+def measure_rest(wiki: Wiki) -> None:
+    with wiki.without_clients():
+        holder, standby = wiki.holder_and_standby()
+        for line in cost.at_rest([holder, standby, wiki.lab.tiebreak]):
+            wiki.say(f"  {line.replace(holder.name, 'the holder').replace(standby.name, 'the standby')}")
 
 
 def rest(*_: object) -> None:
@@ -368,7 +378,7 @@ EVENTS = {
     "database-reload": Event(reload_database, PLANNED),
     "failover-time": Event(change_failover_time, PLANNED),
     "replace-standby": Event(replace_standby, PLANNED),
-    "rest": Event(rest, PLANNED),
+    "rest": Event(rest, PLANNED, measure_rest),
     **BLACKOUTS,
     "upgrade": Event(upgrade, PLANNED),
 }

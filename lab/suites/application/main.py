@@ -25,6 +25,8 @@ HEADINGS_OF_MESSAGES = ("Messages", "Missed pages", "Untrue ends")
 def play(wiki: Wiki, name: str, kept: Path) -> Figures:
     # In real life, events are so far apart that the count of failovers has lapsed, and a group may move again.
     wiki.lab.do("$", "sitegate resume db files web")
+    if prepare := EVENTS[name].prepare:
+        prepare(wiki)
     with wiki.recording() as record:
         EVENTS[name].happen(wiki, *wiki.holder_and_standby())
         wiki.restore_service()

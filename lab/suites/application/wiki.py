@@ -81,7 +81,7 @@ class Wiki:
         shutil.copy(GUEST / "wiki_client.py", self.lab.shared)
         (self.lab.shared / "requests.jsonl").touch()
         for user in (*USERS, SLOW_USER):
-            self.lab.desk.run("systemd-run", *self.client, user)
+            self.lab.desk.run("systemd-run", "--slice=clients", *self.client, user)
         self.expect_served(PATIENCE_S)
 
     def requests(self) -> list[Request]:
@@ -115,6 +115,13 @@ class Wiki:
         yield
         self.expect_served(PATIENCE_S)
         flag.unlink()
+
+    @contextlib.contextmanager
+    def without_clients(self) -> Iterator[None]:
+        self.lab.desk.run("systemctl", "kill", "--signal=STOP", "clients.slice")
+        yield
+        self.lab.desk.run("systemctl", "kill", "--signal=CONT", "clients.slice")
+        self.expect_served(PATIENCE_S)
 
     @contextlib.contextmanager
     def recording(self) -> Iterator[Record]:

@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from lab.rig import cost
 from lab.rig.hosts import PATIENCE_S, Host, expect
 from lab.rig.machine import until
 from lab.rig.network import PREFIX, address
@@ -149,3 +150,11 @@ def beside_patroni(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
         theirs = measure(patroni.client, patroni.heal, patroni.switch_over) | patroni.harm()
     ratios = {f"{kind}_ratio": round(ours[f"{kind}_s"] / theirs[f"{kind}_s"], 2) for kind in ("move", "failover")}
     return {"sitegate": ours, "patroni": theirs, **ratios}
+
+
+def rest_of_patroni(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """What Patroni and etcd cost while no client writes, with the default times, and synchronous mode."""
+    expect(lab.options.patroni, "--patroni names the program")
+    with Patroni(lab, {"synchronous_mode": True}) as patroni:
+        patroni.client.end()
+        return {"patroni": cost.at_rest([*patroni.heal(), lab.tiebreak])}
