@@ -195,13 +195,7 @@ impl Tickets {
         for words in
             own.flat_map(|(_, it)| &it.checks).map(|it| &it.hook.command).filter(|words| words[0] == CURL)
         {
-            // The first answer after a start may be slow.
-            let limit = ANSWER_WITHIN.as_secs().to_string();
-            let fetch = || output(Program::new(CURL).args(&words[1..]).args(["--max-time", &limit]));
-            retry(ANSWER_WITHIN, async || {
-                fetch().map_err(|error| Failure::machine("pass the HTTP check", &error))
-            })
-            .await?;
+            pass_http_check(&words[1..]).await?;
         }
         Ok(())
     }
@@ -304,6 +298,14 @@ fn refused(text: impl Into<String>) -> Failure {
     Failure::new(Exit::Refused, text)
 }
 
+/// Runs curl with the check's `arguments` until it succeeds. The first answer after a start may be slow.
+async fn pass_http_check(arguments: &[String]) -> Result<(), Failure> {
+    let limit = ANSWER_WITHIN.as_secs().to_string();
+    let fetch = || output(Program::new(CURL).args(arguments).args(["--max-time", &limit]));
+    let passes = async || fetch().map(drop).map_err(|error| Failure::machine("pass the HTTP check", &error));
+    retry(ANSWER_WITHIN, passes).await
+}
+
 /// Repeats `work` until it succeeds, or the time is over.
 pub(super) async fn retry<T>(
     within: Duration,
@@ -315,5 +317,30 @@ pub(super) async fn retry<T>(
             Err(_) if Instant::now() < until => sleep(2 * POLL_EVERY).await,
             result => return result,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader, Write};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn one_answer_that_is_too_slow_for_the_check_fails_no_adoption() {
+        let server = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}/", server.local_addr().unwrap());
+        let serving = std::thread::spawn(move || {
+            for (status, delay_ms) in [(503, 0), (200, 300)] {
+                let (mut stream, _) = server.accept().unwrap();
+                BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
+                std::thread::sleep(Duration::from_millis(delay_ms));
+                write!(stream, "HTTP/1.0 {status} \r\n\r\n").unwrap();
+            }
+        });
+        let arguments = ["-qfsS", "--noproxy", "*", "--max-time", "0.1", &url].map(str::to_owned);
+        pass_http_check(&arguments).await.unwrap();
+        serving.join().unwrap();
     }
 }
