@@ -9,6 +9,7 @@ import unittest
 from pathlib import Path
 
 from lab.rig.copied_files import DATA_SET, Site, enter_namespaces
+from lab.rig.machine import until
 
 
 def write(site, **files):
@@ -58,6 +59,39 @@ class FilesRecipe(unittest.TestCase):
         done = site.attempt(verb)
         self.assertEqual(done.returncode, 1)
         self.assertIn(words, done.stderr.splitlines()[-1])
+
+    def come_to_rest(self):
+        """Follows until a pass is skipped, which shows in a file that only the standby has."""
+
+        def is_skipped():
+            write(self.standby, damage="")
+            self.follow()
+            return "damage" in contents(self.standby.data)
+
+        # Its deletion keeps the next pass due.
+        until("a pass is skipped", lambda: self.follow() or self.follow() or is_skipped(), 30)
+
+    def test_unchanged_files_count_as_copied_until_a_change_or_doubt(self):
+        self.come_to_rest()
+        self.assertEqual((self.standby.own / "copied").read_text(), (self.primary.own / "stamp").read_text())
+        old, settled = self.primary.data / "old", Path(self.standby.variables["SITEGATE_RUN"]) / "settled"
+
+        def rewrite():
+            times = old.stat()
+            old.write_text("new")
+            os.utime(old, ns=(times.st_atime_ns, times.st_mtime_ns))
+
+        for name, change in {
+            "an old pass": lambda: settled.write_text(f"-300 {settled.read_text().partition(' ')[2]}"),
+            "a setting": lambda: self.standby.variables.update(RECIPE_EXCLUDE="/cache"),
+            "a primary without stamps": lambda: self.standby.run("follow"),
+            "the same size and time": rewrite,
+        }.items():
+            with self.subTest(name):
+                self.come_to_rest()
+                change()
+                self.follow()
+                self.assertNotIn("damage", contents(self.standby.data))
 
     def test_a_copy_keeps_only_the_files_that_differ(self):
         self.assertFalse(self.copy().exists())

@@ -10,8 +10,10 @@ mod hooks;
 mod kept;
 pub mod mariadb;
 pub(crate) mod policy;
+mod process;
 mod product;
 mod server;
+mod shell;
 mod throttle;
 pub(crate) mod verbs;
 

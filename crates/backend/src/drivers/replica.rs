@@ -28,6 +28,7 @@ pub const BUILT_IN: [BuiltIn; 3] = [
         // A deploy may replace any of the copied files, and the standby follows that.
         anchors: &["."],
         has_slow_passes: true,
+        frequent_verbs: &["role", "observe", "peer", "follow"],
         send_stall_max: None,
         needs_btrfs: false,
     },
@@ -37,6 +38,7 @@ pub const BUILT_IN: [BuiltIn; 3] = [
         replicated: &[],
         anchors: &["mysql", IDENTIFIER],
         has_slow_passes: false,
+        frequent_verbs: &["role", "observe", "peer", "follow", "backlog"],
         send_stall_max: None,
         needs_btrfs: false,
     },
@@ -46,6 +48,7 @@ pub const BUILT_IN: [BuiltIn; 3] = [
         replicated: &[SUBVOLUME, COPIES],
         anchors: &[SUBVOLUME],
         has_slow_passes: false,
+        frequent_verbs: &[],
         // Sending holds no lock of the application, and a few compressed bytes can take minutes to unpack.
         send_stall_max: Some(Duration::from_mins(30)),
         needs_btrfs: true,
@@ -79,6 +82,8 @@ pub struct BuiltIn {
     pub anchors: &'static [&'static str],
     /// Whether a pass takes long although little has changed.
     pub has_slow_passes: bool,
+    /// The verbs that the agent runs in a shell which it keeps.
+    pub frequent_verbs: &'static [&'static str],
     /// How long the reader of `send` may stall, if not `standby-timeout`.
     pub send_stall_max: Option<Duration>,
     /// Whether the directory must be on btrfs.

@@ -55,7 +55,8 @@ impl Tended for Instance {
         let instance = self.clone();
         service::thread(async move || {
             let _span = info_span!("replica", ticket = instance.pair.ticket).entered();
-            let server = instance.server();
+            let mut server = instance.server();
+            server.recipe.keep_shell();
             let marks = instance.marks();
             let context = Context {
                 instance,

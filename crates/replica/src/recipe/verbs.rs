@@ -2,30 +2,29 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::fs::{MemfdFlags, memfd_create};
-use rustix::process::{Pid, Signal, kill_process_group};
-use sitegate_backend::drivers::replica::Options;
+use sitegate_backend::drivers::replica::{BuiltIn, Options};
 use sitegate_host::spawn;
 use sitegate_host::text::one_line;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::process::{Child, Command};
-use tokio::sync::OnceCell;
+use tokio::process::Command;
+use tokio::sync::{Mutex, OnceCell};
 use tokio::time::timeout;
 
 use super::built_in;
+use super::process::{Exit, Group, in_memory, tail};
+use super::shell::{SERVE, Shell};
 use crate::error::{Error, Result};
 
 /// The exit code with which a verb asks for the next remedy: `follow` for `rejoin`, and `rejoin` for `copy`.
 /// From `empty`, it means no.
 const CANNOT: i32 = 3;
-/// How much of the end of a verb's output is read, in bytes.
-const OUTPUT_BYTES_MAX: u64 = 4 << 20;
 /// How much of a stream is passed on at once, in bytes.
 const CHUNK_BYTES: usize = 64 << 10;
 /// Runs the script on standard input, whose own commands then read nothing.
@@ -53,6 +52,8 @@ pub struct Recipe {
     variables: BTreeMap<String, String>,
     /// The output of the verb `verbs`.
     listed: OnceCell<String>,
+    /// The place of the shell for frequent verbs, if this process keeps one.
+    shell: Option<Arc<Mutex<Option<Shell>>>>,
     /// The words in front of each command line, with which `recipe test` enters a site's network.
     pub prefix: Vec<String>,
 }
@@ -62,12 +63,24 @@ impl Recipe {
         let variable = |name: &str| format!("RECIPE_{}", name.to_ascii_uppercase().replace('-', "_"));
         let variables =
             options.settings.iter().map(|(name, value)| (variable(name), value.clone())).collect();
-        Self { program: options.recipe.clone(), variables, listed: OnceCell::new(), prefix: Vec::new() }
+        Self {
+            program: options.recipe.clone(),
+            variables,
+            listed: OnceCell::new(),
+            shell: None,
+            prefix: Vec::new(),
+        }
     }
 
     /// Adds a variable to the environment of the verbs.
     pub fn set(&mut self, variable: &str, value: &impl ToString) {
         self.variables.insert(variable.to_owned(), value.to_string());
+        self.shell = None;
+    }
+
+    /// Runs the frequent verbs of a built-in recipe in a [`Shell`], until a variable changes.
+    pub(super) fn keep_shell(&mut self) {
+        self.shell = Some(Arc::default());
     }
 
     /// This recipe with one more variable.
@@ -99,16 +112,28 @@ impl Recipe {
         Err(failed(code, last_line.map_or_else(unexplained, |line| one_line(line).into_owned())))
     }
 
-    /// The exit code and both outputs. They go to files in memory, so that a server which inherits them holds
-    /// nothing up.
-    async fn exit(&self, verb: &str, arguments: &[&str]) -> io::Result<(Option<i32>, String, String)> {
-        let in_memory = || memfd_create("output", MemfdFlags::CLOEXEC).map(File::from);
-        let output = in_memory()?;
-        let complaint = in_memory()?;
+    async fn exit(&self, verb: &str, arguments: &[&str]) -> io::Result<Exit> {
+        let is_frequent = BuiltIn::named(&self.program).is_some_and(|it| it.frequent_verbs.contains(&verb));
+        if let Some((script, _)) =
+            built_in::find(&self.program).filter(|_| is_frequent && arguments.is_empty())
+            && let Some(Ok(mut place)) = self.shell.as_deref().map(Mutex::try_lock)
+        {
+            // It stays out of its place while it works, so that a verb which is given up ends it.
+            let mut shell = match place.take().filter(|shell| !shell.is_old()) {
+                Some(shell) => shell,
+                None => {
+                    Shell::start(self.command_of(&["/bin/bash", "-c", SERVE, &self.program]), script).await?
+                }
+            };
+            let exit = shell.run(verb).await?;
+            *place = Some(shell);
+            return Ok(exit);
+        }
+        let (output, complaint) = (in_memory()?, in_memory()?);
         let mut command = self.command(verb)?;
         command.args(arguments).stdout(output.try_clone()?).stderr(complaint.try_clone()?);
         let code = Group::of(command.spawn()?).wait().await?;
-        Ok((code, tail(output)?, tail(complaint)?))
+        Ok((code, tail(&output)?, tail(&complaint)?))
     }
 
     fn command(&self, verb: &str) -> io::Result<Command> {
@@ -118,13 +143,20 @@ impl Recipe {
             }
             None => (vec![self.program.as_str()], Stdio::null()),
         };
-        let line = Vec::from_iter(self.prefix.iter().map(String::as_str).chain(program));
+        let mut command = self.command_of(&program);
+        command.arg(verb).stdin(input);
+        Ok(command)
+    }
+
+    /// A command with the environment of the verbs, in a process group of its own.
+    fn command_of(&self, program: &[&str]) -> Command {
+        let line = Vec::from_iter(self.prefix.iter().map(String::as_str).chain(program.iter().copied()));
         let mut command = Command::new(line[0]);
-        command.args(&line[1..]).arg(verb).current_dir("/").process_group(0).stdin(input);
+        command.args(&line[1..]).current_dir("/").process_group(0);
         command.env_clear().envs(spawn::base_environment()).envs(&self.variables);
         // The fence daemon finds the processes of a hook by this variable.
         command.envs(std::env::vars_os().filter(|(name, _)| name == sitegate_host::sweep::MARK_VARIABLE));
-        Ok(command)
+        command
     }
 
     /// Runs a verb, and passes its output on. A backup holds locks while it writes, so the verb is killed once
@@ -248,36 +280,6 @@ fn unexpected(verb: &'static str, output: &str, expected: &str) -> Error {
     Error::Verb { verb, code: Some(0), why }
 }
 
-fn tail(mut file: File) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(OUTPUT_BYTES_MAX)))?;
-    file.take(OUTPUT_BYTES_MAX).read_to_end(&mut bytes)?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
-}
-
-/// A verb's process group, which is killed if it is dropped before the verb has ended.
-struct Group {
-    child: Child,
-}
-
-impl Group {
-    const fn of(child: Child) -> Self {
-        Self { child }
-    }
-
-    async fn wait(mut self) -> io::Result<Option<i32>> {
-        Ok(self.child.wait().await?.code())
-    }
-}
-
-impl Drop for Group {
-    fn drop(&mut self) {
-        let leader = self.child.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
-        // This fails only if the group has just ended.
-        let _ = leader.map(|group| kill_process_group(group, Signal::KILL));
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
@@ -289,7 +291,13 @@ mod tests {
     /// A recipe whose every verb runs `script`.
     fn recipe(script: &str) -> Recipe {
         let prefix = ["/bin/sh", "-c", script].map(str::to_owned).to_vec();
-        Recipe { program: "/own".to_owned(), variables: BTreeMap::new(), listed: OnceCell::new(), prefix }
+        Recipe {
+            program: "/own".to_owned(),
+            variables: BTreeMap::new(),
+            listed: OnceCell::new(),
+            shell: None,
+            prefix,
+        }
     }
 
     #[tokio::test]
