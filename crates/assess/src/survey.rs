@@ -25,6 +25,8 @@ use crate::symptom::{Folded, Scope, Symptom, TicketSample};
 const FREE_GRACE: Duration = Duration::from_secs(5);
 /// How long a ticket that depends on others may be free. A move that takes longer is no better than a failover.
 const DEPENDENT_GRACE: Duration = Duration::from_secs(30);
+/// The same for a critical follower. With its stop and its start, its clients have then waited for about 15 s.
+const CRITICAL_GRACE: Duration = Duration::from_secs(12);
 /// How long a granted ticket may be free if no site can start it. The service may have been down long before
 /// this member saw that.
 const STRANDED_GRACE: Duration = Duration::from_secs(1);
@@ -293,13 +295,15 @@ impl Surveyor<'_> {
                     self.why_not_running(name, ticket, tenancy),
                     self.facts().cure(name)
                 );
+                let needs = self.prospects.settings.dependencies.needs(name);
+                let waiting = if needs.is_critical { CRITICAL_GRACE } else { DEPENDENT_GRACE };
                 let grace = match self.facts().settle(name) {
                     _ if has_expired || ticket.is_paused() => Duration::ZERO,
                     // A replica that is stopping takes its standby's mark away until the last write has arrived.
-                    Outcome::Nowhere(Obstacle::Waits(needed, _)) if self.is_held(&needed) => DEPENDENT_GRACE,
+                    Outcome::Nowhere(Obstacle::Waits(needed, _)) if self.is_held(&needed) => waiting,
                     Outcome::Nowhere(_) => STRANDED_GRACE,
                     // It waits for other tickets to stop and start, which have problems of their own.
-                    _ if !self.prospects.settings.dependencies.needs(name).is_empty() => DEPENDENT_GRACE,
+                    _ if !needs.is_empty() => waiting,
                     _ => FREE_GRACE,
                 };
                 of_lease(ProblemId::TicketNotRunning, text, name, ticket).after(grace)

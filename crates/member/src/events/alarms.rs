@@ -123,8 +123,9 @@ impl Alarms {
     ) -> Vec<Event> {
         let mut events = Vec::new();
         for alarm in &mut self.0 {
-            // A member that has restarted finds its problems again, as new occurrences.
-            if let Some(again) = problems.iter().find(|it| alarm.is_unobserved && it.text == alarm.cause.text)
+            // A restart of its member, or a repair that fails, brings a problem back as a new occurrence.
+            if !problems.iter().any(|it| alarm.has_cause(it))
+                && let Some(again) = problems.iter().find(|it| it.text == alarm.cause.text)
             {
                 alarm.cause.occurrence.clone_from(&again.occurrence);
             }
@@ -186,7 +187,9 @@ impl Alarm {
     }
 
     fn has_cause(&self, problem: &Problem) -> bool {
+        let is_hand_back = |it: &Problem| it.id == ProblemId::HandedBack;
         problem.occurrence == self.cause.occurrence
+            || (is_hand_back(problem) && is_hand_back(&self.cause) && problem.ticket == self.cause.ticket)
             || (problem.id.is_absence() && self.cause.id.is_absence() && problem.member == self.cause.member)
     }
 

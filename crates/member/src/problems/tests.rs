@@ -825,21 +825,28 @@ fn the_dry_run_of_a_manual_move_names_a_cut_between_the_sites() {
 
 #[test]
 fn a_follower_is_no_problem_while_its_leader_hands_over() {
+    for (is_critical, grace_s) in [(false, 30), (true, 12)] {
+        let mut world = handing_over(&Needs { with: Some(db()), is_critical, ..Needs::default() });
+        assert!(!world.after(grace_s - 2)[TIEBREAK].contains("ticket-not-running"));
+        assert!(world.after(4)[TIEBREAK].contains("ticket-not-running"));
+    }
+}
+
+/// paris gives db up, and web has these `needs`.
+fn handing_over(needs: &Needs) -> World {
     let web = TicketName::new("web").unwrap();
     let mut world = World::new();
     let vacating = Intent { vacate: Some(example::tenancy().token), ..granted() };
     world.put(&TicketView { intent: Some(Arc::new(vacating)), ..held(example::tenancy()) });
     for node in &mut world.nodes {
-        let needs = Needs { with: Some(db()), ..Needs::default() };
         let settings = Arc::make_mut(&mut node.settings);
-        settings.dependencies = Arc::new(Dependencies::new([(web.clone(), needs)]).unwrap());
+        settings.dependencies = Arc::new(Dependencies::new([(web.clone(), needs.clone())]).unwrap());
         settings.tickets.insert(web.clone(), Arc::clone(&settings.tickets[&db()]));
         // No site could start db now, as while a standby awaits the last writes.
         node.status.standby = node.status.standby.as_ref().map(|_| Standby::Keep);
         node.put(&web, &free(granted()), false);
     }
-    assert!(!world.after(20)[TIEBREAK].contains("ticket-not-running"));
-    assert!(world.after(20)[TIEBREAK].contains("ticket-not-running"));
+    world
 }
 
 /// Each cause that lyon sees, with its consequences in brackets.

@@ -329,6 +329,9 @@ mod tests {
 
     #[tokio::test]
     async fn one_answer_that_is_too_slow_for_the_check_fails_no_adoption() {
+        if output(Program::new(CURL).arg("--version")).is_err() {
+            return eprintln!("skipped: curl is not installed");
+        }
         let server = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}/", server.local_addr().unwrap());
         let serving = std::thread::spawn(move || {

@@ -151,3 +151,18 @@ fn a_restart_is_critical_if_the_services_do_not_follow_soon() {
     let severities = [5000, 10_000].map(|now_ms| during_recovery(&restart, now_ms).remove(0).severity);
     assert_eq!(severities, [Severity::Warning, Severity::Critical]);
 }
+
+#[test]
+fn a_problem_that_is_back_after_a_failed_repair_has_not_ended() {
+    for (id, text) in [("handed-back", "it does not answer"), ("replica-degraded", "")] {
+        let (first, mut alarms) = (example(id, "paris", None), Alarms::default());
+        let again =
+            Problem { occurrence: "again".into(), text: format!("{}{text}", first.text), ..first.clone() };
+        let seconds = (0..90).filter(|second| {
+            let problems = [(0..30, &first), (35..60, &again)]
+                .map(|(span, it)| span.contains(second).then(|| it.clone()));
+            !alarms.update(&Vec::from_iter(problems.into_iter().flatten()), None, second * 1000).is_empty()
+        });
+        assert_eq!(seconds.skip(1).collect::<Vec<_>>(), [69], "{id}");
+    }
+}
