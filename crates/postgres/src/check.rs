@@ -5,6 +5,7 @@ use std::path::Path;
 
 use sitegate_backend::config::Config as FenceConfig;
 use sitegate_backend::drivers::postgres::Options;
+use sitegate_host::tested::Tested;
 
 use crate::control::{Control, RECOVERY_TARGETS};
 use crate::error::{Error, Result};
@@ -85,6 +86,7 @@ async fn check_one(data_dir: &Path, options: &Options, is_new: bool, found: &mut
     let owner = Owner::find(&options.owner)?;
     let layout = Layout::find(data_dir, options, &owner)?;
     let major = major_version(&layout, &owner).await?;
+    found.warnings.extend(Tested::POSTGRESQL.note(&major.to_string()));
     let missing = ["psql", "pg_basebackup", "pg_rewind", "pg_controldata"]
         .into_iter()
         .map(|name| layout.bin_dir.join(name))

@@ -163,6 +163,7 @@ pub fn check_on_host(path: &Path) -> Result<Checked, ConfigError> {
         checked.warnings.extend(found.warnings);
         checked.warnings.extend(replica::obstacles(fenced, false));
         checked.warnings.extend(advice(fenced));
+        checked.warnings.extend(mariadb::untested(fenced));
         checked.warnings.extend(sitegate_fence::backends::command_warnings(fenced));
         let directory = if path.is_dir() { path } else { path.parent().unwrap_or(path) };
         checked.warnings.extend(DropIns::of(directory, fenced).warnings());

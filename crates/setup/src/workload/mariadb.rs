@@ -1,6 +1,8 @@
 //! `--mariadb`: a MariaDB primary, with its standby at the other site.
 
+use sitegate_backend::config::Config as FenceConfig;
 use sitegate_backend::drivers::replica::MARIADB;
+use sitegate_host::tested::Tested;
 
 use super::kind::Kind;
 use super::replica;
@@ -24,3 +26,9 @@ pub(super) const KIND: Kind = Kind {
     usual_subject: Some("/var/lib/mysql"),
     ..replica::RECIPE
 };
+
+/// A note if `fenced` gates a MariaDB that is newer than any that has been tested.
+pub(super) fn untested(fenced: &FenceConfig) -> Option<String> {
+    replica::levels_of(fenced, MARIADB).into_iter().next()?;
+    Tested::MARIADB.note(&server::installed_version().ok()?)
+}
