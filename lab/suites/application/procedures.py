@@ -1,4 +1,4 @@
-"""The events that type docs/backups.md. Each ends with a move that loses nothing."""
+"""The events that type docs/backups.md, and the long procedures of docs/routine.md. Each ends with a move that loses nothing."""
 
 import math
 import shlex
@@ -11,7 +11,7 @@ from lab.rig.hosts import PATIENCE_S, Host, expect
 from lab.rig.machine import until
 from lab.rig.network import Network, address
 from lab.rig.page import Page
-from lab.suites.application.events import FAILOVER_S, PLANNED, UNPLANNED, Event, move, reboot
+from lab.suites.application.events import FAILOVER_S, PLANNED, ROUTINE, UNPLANNED, Event, move, reboot
 from lab.suites.application.wiki import UPLOADS, Wiki
 from lab.suites.workloads.adoption import UNDONE, obstruction
 from lab.suites.workloads.postgres.lab import VERSION, PostgresLab
@@ -23,10 +23,10 @@ BY_HAND = UNPLANNED._replace(longest_wait_s=math.inf, health_wrong_s=math.inf, k
 EXTRACT = "tar -C / --skip-old-files --keep-directory-symlink -xf /srv/lab/old.tar; ldconfig"
 
 
-def follow(wiki: Wiki, has: str, holder: Host) -> None:
+def follow(wiki: Wiki, has: str, holder: Host, page: Page = BACKUPS) -> None:
     """Types a block, and expects the output that it shows."""
     lab, said = wiki.lab, ""
-    for written in BACKUPS.with_holder(holder.name).block("console", has).splitlines():
+    for written in page.with_holder(holder.name).block("console", has).splitlines():
         line = written.replace(VERSION, lab.version) if isinstance(lab, PostgresLab) else written
         prompt, _, command = line.partition(" ")
         if prompt.endswith(("$", "#")):
@@ -97,7 +97,7 @@ def upgrade_postgres(wiki: Wiki, holder: Host, standby: Host) -> None:
     wiki.shell(holder, "pg_dropcluster 17 main; pg_createcluster 17 main --locale=C.UTF-8 --start")
     wiki.restore_standby()
     for has in ("pg_upgradecluster", "pg_dropcluster"):
-        follow(wiki, has, standby)
+        follow(wiki, has, standby, ROUTINE)
     finish(wiki)
     expect(holder.out("runuser", "-u", "postgres", "--", "psql", "-Atc", "SHOW server_version").startswith("17"), "17 serves")
 
@@ -157,7 +157,7 @@ def change_address(wiki: Wiki, holder: Host, standby: Host) -> None:
     wiki.shell(standby, f"ip address replace {new}/24 dev eth0{routes}")
     lab.do("$", "sed -i " + shlex.quote(rf's/"\({standby.name}.example.net\|{old}\)\b/"{new}/') + " formation.toml")
     token = lab.tiebreak.ticket("db")["token"]
-    follow(wiki, "config apply", holder)
+    follow(wiki, "config apply", holder, ROUTINE)
     lab.network.drop(old, [f"ip daddr {old} ip saddr != {address(lab.desk.place)} drop"])
     expect(lab.tiebreak.ticket("db")["token"] == token, "the repair restarts nothing")
     lab.do("$", "sitegate ticket adopt db", says="nothing was changed")
