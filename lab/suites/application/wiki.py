@@ -234,6 +234,10 @@ class Wiki:
                     done.add(path)
                     self.record.kept.append(path)
                     self.lab.do(f"root@{member}#", f"rm -r {path}")
+                # A start has failed there, as on a full disk. The warning stays until somebody has looked.
+                for command in set(re.findall(r"then run `(sitegate fence test \w+)`", text)) - done if is_in_sync else ():
+                    done.add(command)
+                    self.lab.do(f"root@{member}#", command)
             return is_ready(status) and is_in_sync and not problems
 
         until("the standby is ready, and no problem is left", is_whole, self.patience_s)
