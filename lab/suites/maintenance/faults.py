@@ -26,15 +26,20 @@ def second_daemon(lab: Sites) -> None:
     active, other = lab.active(), lab.other()
     expect(other.run("systemctl", "start", "sitegated", check=False).returncode != 0, "sitegated refuses to start")
     rules = lab.network.one_way(other.place, active.place)
-    # Two daemons that run side by side take the vote from each other, which may cost the lease.
-    for cut_s in (0, lab.times.expire_s / 2):
+
+    def start_behind_cut(cut_s: float) -> None:
         lab.network.drop("twins", [f"{rule.removesuffix(' drop')} ip protocol tcp drop" for rule in rules])
         other.run("systemctl", "start", "sitegated")
         lab.hold(cut_s)
         lab.network.heal("twins")
         until("one daemon is left", lambda: sum(node.is_active("sitegated") for node in lab.nodes("paris")) == 1, PATIENCE_S)
         lab.hold(lab.times.lease_s)
-        lab.expect_healthy()
+
+    start_behind_cut(0)
+    lab.expect_kept()
+    # Two daemons that run side by side take the vote from each other, which may cost the lease.
+    start_behind_cut(lab.times.expire_s / 2)
+    lab.expect_healthy()
     lab.move_to("paris")
     lab.expect_kept()
 
