@@ -51,6 +51,21 @@ pub(crate) struct Database {
     password: String,
 }
 
+impl Database {
+    fn start_thread(&self) -> Result<JoinHandle<()>> {
+        let server = Server::new(self.instance.clone())?;
+        let password = self.password.clone();
+        server.state.create()?;
+        rebuild::kill_jobs(server.data_dir())?;
+        Peer(&server).store_password(&password)?;
+        self.instance.publish(&server.state)?;
+        Ok(service::thread(async move || {
+            let _span = info_span!("postgres", ticket = server.instance.pair.ticket).entered();
+            tend(&server, &password).await;
+        })?)
+    }
+}
+
 impl Tended for Database {
     type Error = Error;
 
@@ -65,17 +80,8 @@ impl Tended for Database {
         }
     }
 
-    fn spawn(&self) -> Result<JoinHandle<()>> {
-        let server = Server::new(self.instance.clone())?;
-        let password = self.password.clone();
-        server.state.create()?;
-        rebuild::kill_jobs(server.data_dir())?;
-        Peer(&server).store_password(&password)?;
-        self.instance.publish(&server.state)?;
-        Ok(service::thread(async move || {
-            let _span = info_span!("postgres", ticket = server.instance.pair.ticket).entered();
-            tend(&server, &password).await;
-        })?)
+    fn spawn(servers: &[Self]) -> Result<Vec<JoinHandle<()>>> {
+        servers.iter().map(Self::start_thread).collect()
     }
 
     fn disks(&self) -> Option<Disks> {

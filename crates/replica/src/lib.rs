@@ -19,6 +19,7 @@
 
 pub mod backlog;
 pub mod catch_up;
+mod changes;
 pub mod disk;
 pub mod error;
 pub mod failure;

@@ -12,6 +12,7 @@ pub mod mariadb;
 pub(crate) mod policy;
 mod process;
 mod product;
+mod role_socket;
 mod server;
 mod shell;
 mod throttle;

@@ -34,8 +34,8 @@ pub trait Tended: PartialEq + Sized {
         loaded: &mut Loaded<Self>,
     ) -> impl Future<Output = ()>;
 
-    /// Starts the thread that looks after the server, and never ends.
-    fn spawn(&self) -> Result<JoinHandle<()>, Self::Error>;
+    /// Starts the threads that look after the servers, and never end.
+    fn spawn(servers: &[Self]) -> Result<Vec<JoinHandle<()>>, Self::Error>;
 
     /// The disks that the server writes to.
     fn disks(&self) -> Option<Disks>;
@@ -103,7 +103,7 @@ pub async fn run<T: Tended>(directory: &Path) -> Result<(), T::Error> {
     let manager = ServiceManager::from_environment();
     let mut loaded = Loaded::<T>::read(directory).await;
     let running = std::mem::take(&mut loaded.servers);
-    let threads = running.iter().map(T::spawn).collect::<Result<Vec<_>, _>>()?;
+    let threads = T::spawn(&running)?;
     // Without a watchdog, the agent is no unit of systemd, as in `recipe test`.
     if manager.watchdog().is_some() {
         mounts::keep(running.iter().filter_map(T::disks).collect(), directory).map_err(no_thread)?;

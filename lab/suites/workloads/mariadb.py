@@ -30,6 +30,16 @@ SCHEMA = (
 KEPT = "/var/lib/mysql/.sitegate/diverged-*"
 READ_KEPT = f"""mariadbd --no-defaults --user=mysql --datadir=$(ls -d {KEPT} | tail -n 1) --socket=/tmp/kept --skip-networking 2>/dev/null &
 until mariadb --socket=/tmp/kept -Ne 'SELECT id FROM lab.rows_; SHUTDOWN'; do kill -0 $! && sleep 1 || exit; done; wait; rm -r {KEPT}"""
+CONNECTIONS_MAX = 10
+# More clients than the server admits, each of which takes a free connection at once.
+CROWD = f"""for _ in $(seq {CONNECTIONS_MAX + 1}); do
+    while :; do mariadb --no-defaults --host=127.0.0.1 --user=client --password=client -e 'DO SLEEP(600)'; sleep 0.1; done 2>/dev/null &
+done; wait"""
+COUNT_CROWD = "mariadb -Ne \"SELECT count(*) FROM information_schema.processlist WHERE state = 'User sleep'\" || true"
+# A pass may hold the connection for a moment. The 20 s cover the replacement of the agent's shell.
+LOG_IN_OFTEN = """log_in() { for _ in $(seq 10); do mariadb -e 'DO 0' 2>/dev/null && return; sleep 0.1; done; echo refused; }
+for _ in $(seq 20); do log_in; sleep 1; done"""
+RAISE_LIMIT = "mariadb -e 'SET GLOBAL max_connections = DEFAULT'"
 EXPIRE_S, ACQUIRE_AFTER_S = 4, 5
 # A fault lasts for a moment, past the standby's timeout, or past a failover.
 LENGTHS_S = (1, 5, EXPIRE_S + ACQUIRE_AFTER_S + 4)
@@ -197,6 +207,29 @@ def repair(lab: MariadbLab) -> dict[str, Any]:
     return {"forced_away": len(lost)}
 
 
+def connections(lab: MariadbLab) -> dict[str, Any]:
+    """The agent keeps its clients, but they hide no refusal, and leave a full server's reserved connection to its administrator."""
+    lab.start_clients()
+    primary, standby = lab.heal()
+    lab.is_paused = True
+    for host in (primary, standby):
+        host.run("mariadb", "-e", f"SET GLOBAL max_connections = {CONNECTIONS_MAX}")
+        host.run("systemd-run", "--unit=crowd", "--collect", "bash", "-c", CROWD)
+        until(f"{host.name} is full", lambda host=host: int(host.sh(COUNT_CROWD) or 0) >= CONNECTIONS_MAX - 3, PATIENCE_S)
+        expect(not host.sh(LOG_IN_OFTEN), f"root can always log in at {host.name}")
+        host.run("systemctl", "stop", "crowd")
+        until("the limit is raised", lambda host=host: host.sh(f"{RAISE_LIMIT} && echo yes || true").strip(), PATIENCE_S)
+        lab.is_paused = False
+        lab.heal()
+        lab.is_paused = True
+    # Only a new connection shows a locked account, an expired certificate or a closed port.
+    connects = "mariadb -Ne \"SELECT total_connections FROM information_schema.user_statistics WHERE user = 'sitegate'\""
+    standby.run("mariadb", "-e", "SET GLOBAL userstat = ON")
+    until("the primary's agent connects for each pass", lambda: int(standby.sh(connects) or 0) >= 8, 14)
+    lab.is_paused = False
+    return {}
+
+
 def faults(lab: MariadbLab) -> dict[str, Any]:
     lab.start_clients()
     dice, counts = random.Random(lab.options.seed), Counter[str]()
@@ -215,7 +248,7 @@ def faults(lab: MariadbLab) -> dict[str, Any]:
     return {"rows": len(lab.rows), "faults": dict(counts)}
 
 
-SCENARIOS = {"mariadb-manual": manual, "mariadb-repair": repair, "mariadb-faults": faults}
+SCENARIOS = {"mariadb-manual": manual, "mariadb-repair": repair, "mariadb-connections": connections, "mariadb-faults": faults}
 
 
 def play(scenarios: Mapping[str, Callable[[MariadbLab], object]], options: Namespace, ground: Path, say: Say) -> dict[str, Any]:

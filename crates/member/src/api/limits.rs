@@ -20,8 +20,8 @@ const RATE: NonZeroU32 = NonZeroU32::new(200).unwrap();
 const BURST: NonZeroU32 = NonZeroU32::new(1000).unwrap();
 /// How many callers are tracked. Each needs its own user or certificate.
 const CALLERS_MAX: usize = 1000;
-/// The most watches of one caller. Each uses one of the caller's connections.
-const WATCHES_MAX: usize = 16;
+/// The most watches of one caller: 16, and one for `sitegate-replica`. Each uses one of the caller's connections.
+const WATCHES_MAX: usize = 17;
 /// How many of a caller's watches are reserved for it, whatever others do.
 const WATCHES_RESERVED: usize = 2;
 

@@ -384,8 +384,8 @@ mod slow {
             client(&held.formation.authority.issue(&format!("sitegate://acme/{who}"), -1..9), Service::Api)
         });
         let open = |config: &Arc<ClientConfig>| tls(held.port(), Arc::clone(config));
-        let (mut taken, statuses): (Vec<_>, Vec<_>) = (0..16).map(|_| watch(open(&greedy))).unzip();
-        assert_eq!(statuses, [200; 16]);
+        let (mut taken, statuses): (Vec<_>, Vec<_>) = (0..17).map(|_| watch(open(&greedy))).unzip();
+        assert_eq!(statuses, [200; 17]);
         assert_eq!(ask(open(&greedy), &get("/v1/watch")).unwrap().status, 503);
         // Connections that stay idle.
         let refusal = wait_for("the viewer to reach its limit", || {

@@ -13,9 +13,10 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info_span, warn};
 
-use super::awaited;
 use super::product::PAUSE;
 use super::server::{Instance, QUICK, SLOW, levels};
+use super::{awaited, role_socket};
+use crate::changes::{self, Changes};
 use crate::disk::Disks;
 use crate::error::{Error, Result};
 use crate::pair::Pair;
@@ -31,26 +32,14 @@ use context::Context;
 use primary::Primary;
 use standby::Standby;
 
-/// How often the agent checks whether a pass is due, which runs no verb.
+/// How often the agent reads the gate, and checks whether a pass is due.
 const TICK: Duration = Duration::from_millis(100);
 const VIEW_WITHIN: Duration = Duration::from_secs(1);
 /// How often the recipe's `check` runs.
 const CHECK_EVERY: Duration = Duration::from_secs(15);
 
-impl Tended for Instance {
-    type Error = Error;
-
-    async fn find(member: &Configuration, fenced: &FenceConfig, loaded: &mut Loaded<Self>) {
-        let own = member.formation.sites().find(|site| site.name == member.local.name);
-        let site_id = own.map_or(0, |site| site.id.get());
-        for (directory, (ticket, options)) in levels(fenced) {
-            let instance =
-                |pair| Self { directory: directory.to_owned(), options: options.clone(), pair, site_id };
-            loaded.add(ticket, Pair::of(member, ticket).map(|pair| pair.map(instance)));
-        }
-    }
-
-    fn spawn(&self) -> Result<JoinHandle<()>> {
+impl Instance {
+    fn start_thread(&self, changes: Changes) -> Result<JoinHandle<()>> {
         self.publish()?;
         let instance = self.clone();
         service::thread(async move || {
@@ -66,12 +55,33 @@ impl Tended for Instance {
                 restore_wanted: Notify::new(),
             };
             tokio::join!(
-                context.tend(),
+                context.tend(changes),
+                role_socket::serve(&context.server),
                 context.keep_reviewing(),
                 context.keep_restoring(),
                 context.reporter.run(&context.server, &context.marks)
             );
         })
+    }
+}
+
+impl Tended for Instance {
+    type Error = Error;
+
+    async fn find(member: &Configuration, fenced: &FenceConfig, loaded: &mut Loaded<Self>) {
+        let own = member.formation.sites().find(|site| site.name == member.local.name);
+        let site_id = own.map_or(0, |site| site.id.get());
+        for (directory, (ticket, options)) in levels(fenced) {
+            let instance =
+                |pair| Self { directory: directory.to_owned(), options: options.clone(), pair, site_id };
+            loaded.add(ticket, Pair::of(member, ticket).map(|pair| pair.map(instance)));
+        }
+    }
+
+    fn spawn(servers: &[Self]) -> Result<Vec<JoinHandle<()>>> {
+        let pairs = Vec::from_iter(servers.iter().map(|server| &server.pair));
+        let Some((changes, watcher)) = changes::spawn(&pairs)? else { return Ok(Vec::new()) };
+        servers.iter().map(|server| server.start_thread(changes.clone())).chain([Ok(watcher)]).collect()
     }
 
     fn disks(&self) -> Option<Disks> {
@@ -98,14 +108,22 @@ struct Cue {
 }
 
 impl Context {
-    async fn tend(&self) {
+    async fn tend(&self, mut changes: Changes) {
         let mut primary: Option<Primary> = None;
         let mut standby = Standby::default();
         let mut last: Option<(Cue, Instant)> = None;
+        let mut needs_view = true;
         loop {
-            sleep(TICK).await;
+            needs_view |= timeout(TICK, changes.changed()).await.is_ok();
+            let is_idle = |(cue, due): &(Cue, Instant)| {
+                Instant::now() < *due && self.server.gate().is_ok_and(|gate| gate == cue.gate)
+            };
+            if !needs_view && last.as_ref().is_some_and(is_idle) {
+                continue;
+            }
             // A member that hangs must not keep the agent from its server.
             let view = timeout(VIEW_WITHIN, self.marks.view()).await.ok().and_then(Result::ok);
+            needs_view = view.is_none();
             let Ok(gate) = self.server.gate() else { continue };
             let cue = self.cue(gate, view.as_ref());
             if cue.request.as_deref().map(Request::of) == Some(Request::Restore) {

@@ -9,10 +9,10 @@ use sitegate_backend::{Fact, Facts};
 use sitegate_host::clock::length;
 use tokio::time::{Instant, sleep};
 
-use super::awaited;
 use super::product::POLL_EVERY;
 use super::server::{Instance, QUICK, SLOW, Server};
 use super::verbs::Role;
+use super::{awaited, role_socket};
 use crate::backlog::APPLY_WITHIN;
 use crate::catch_up::{Limits, SHORT, while_gaining};
 use crate::disk::Trouble;
@@ -160,7 +160,7 @@ pub(super) async fn monitor(server: &Server, within: Duration) -> Result<Answer>
     if let Some(stuck @ Trouble::Stuck(_)) = &trouble {
         return blame(stuck).await;
     }
-    let why = match server.recipe.role(within / 2).await {
+    let why = match role_socket::role(server, within / 2).await {
         Ok(Role::Primary) if let Some(full) = &trouble => return blame(full).await,
         Ok(Role::Primary) => return Ok(Answer::Yes("the server is primary".to_owned())),
         Ok(Role::Stopped | Role::Held) => "the server does not run",

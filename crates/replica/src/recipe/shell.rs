@@ -1,5 +1,5 @@
 //! A shell that stays, so that the frequent verbs of a built-in recipe need neither read its script again nor
-//! open new connections (docs/recipes.md, "At rest").
+//! start its clients (docs/recipes.md, "At rest").
 
 use std::fs::File;
 use std::io;
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::process::{Exit, Group, in_memory, tail};
 
-/// How long a shell is used. Its connections end with it, so a server that admits no new ones is noticed.
+/// How long a shell is used. Its clients end with it, and their successors read the option files again.
 const LIFE: Duration = Duration::from_secs(15);
 /// Reads a script of `$3` bytes, and then runs it for each verb that follows, with the output in the files `$1` and
 /// `$2`. When the agent ends, so does all that the verbs have left behind.
