@@ -226,16 +226,13 @@ impl Programs {
             fate.by = self.explored(name, &["--deadman"])?;
         }
         if fate.by.is_none() {
-            fate.by = self.scenes.killer_in(Scope::Unit, name)?;
+            fate.by = self.scenes.killer_in(Scope::All, name)?;
         }
         if fate.by.is_none() && runs > FIRST_SEEDS {
             fate = self.swept(name, runs)?;
         }
         if fate.by.is_none() {
             fate.by = self.explored(name, &[])?;
-        }
-        if fate.by.is_none() {
-            fate.by = self.scenes.killer_in(Scope::All, name)?;
         }
         Ok(fate)
     }

@@ -41,7 +41,7 @@ use starts::Starts;
 use voters::Memberships;
 
 /// The observer's records.
-pub(crate) struct Checks {
+pub struct Checks {
     violation: Option<Violation>,
     places: Places,
     /// The records for each node.
@@ -54,24 +54,24 @@ pub(crate) struct Checks {
     standings: Standings,
     starts: Starts,
     pub(crate) desired_states: DesiredStates,
-    pub(crate) members: Memberships,
+    pub members: Memberships,
     /// Manual tickets that were granted without asking the other sites, and so may run at two.
     pub(crate) unasked: BTreeSet<TicketName>,
     /// For each ticket, the newest token that an operator has attested.
-    pub(crate) attested: BTreeMap<TicketName, Token>,
+    pub attested: BTreeMap<TicketName, Token>,
     /// The versions of intents that a holder has written for an automatic move, and when each was first seen.
     moves: BTreeMap<(TicketName, u64), (Time, Option<MemberId>)>,
     /// Whether the current event happens to an old machine whose disk was cloned, while another has its name.
-    pub(crate) haunted: bool,
+    pub haunted: bool,
     pub(crate) tenures: u64,
     pub(crate) losses: u64,
     /// The check of snapshots. Only scenes run it, because it costs more than all other checks together.
-    pub(crate) shown: Option<Shown>,
+    pub shown: Option<Shown>,
     n: usize,
 }
 
 /// For each member, its process and the tickets that a reader would have been shown so far.
-pub(crate) type Shown = BTreeMap<usize, (u64, BTreeMap<TicketName, TicketView>)>;
+pub type Shown = BTreeMap<usize, (u64, BTreeMap<TicketName, TicketView>)>;
 
 /// A site's right to run a ticket's resources.
 #[derive(Clone, Copy, Debug)]
@@ -171,7 +171,7 @@ impl Checks {
 
     /// Lets tokens be lower than those of an earlier formation, whose sites had no time to report their
     /// receipts.
-    pub(crate) fn excuse_tokens(&mut self) {
+    pub fn excuse_tokens(&mut self) {
         self.newest = Table::new();
     }
 
@@ -185,7 +185,7 @@ impl Checks {
         }
     }
 
-    pub(crate) const fn is_violated(&self) -> bool {
+    pub const fn is_violated(&self) -> bool {
         self.violation.is_some()
     }
 

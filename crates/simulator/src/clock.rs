@@ -3,18 +3,18 @@
 use sitegate_protocol::{Boot, Deadline, Now, Raw};
 
 /// True time since the run began, in nanoseconds.
-pub(crate) type Time = u64;
+pub type Time = u64;
 
 /// One second of true time.
-pub(crate) const SECOND: Time = 1_000_000_000;
+pub const SECOND: Time = 1_000_000_000;
 /// One millisecond of true time.
-pub(crate) const MS: Time = 1_000_000;
+pub const MS: Time = 1_000_000;
 
 const MILLION: i128 = 1_000_000;
 
 /// One clock. Its rate may change under way, and it may stand still for a while.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Clock {
+pub struct Clock {
     /// Since when the clock has run at its present rate.
     since: Time,
     /// The clock's reading at `since`, in millionths of a nanosecond, so that a change of rate loses no
@@ -27,7 +27,7 @@ pub(crate) struct Clock {
 
 impl Clock {
     /// A clock that reads `offset` when the run begins.
-    pub(crate) fn new(offset: u64, ppm: i64) -> Self {
+    pub fn new(offset: u64, ppm: i64) -> Self {
         Self { since: 0, reading: i128::from(offset) * MILLION, ppm, stands: false }
     }
 
@@ -72,20 +72,20 @@ impl Clock {
     }
 
     /// Changes the clock's rate from `time` on.
-    pub(crate) fn run_at(&mut self, time: Time, ppm: i64) {
+    pub fn run_at(&mut self, time: Time, ppm: i64) {
         self.change(time, ppm, self.stands);
     }
 }
 
 /// The two clocks of one machine.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Clocks {
-    pub(crate) boot: Clock,
-    pub(crate) raw: Clock,
+pub struct Clocks {
+    pub boot: Clock,
+    pub raw: Clock,
 }
 
 impl Clocks {
-    pub(crate) fn now(&self, time: Time) -> Now {
+    pub fn now(&self, time: Time) -> Now {
         Now { boot: Boot(self.boot.at(time)), raw: Raw(self.raw.at(time)) }
     }
 

@@ -12,7 +12,7 @@ impl World {
     /// Clones a member that fences nothing. With a clone of the fence daemon's disk, the copy would give
     /// receipts for the original's resources, which only an operator could know. Nothing is cloned while
     /// another disk is lost, because the copy has to recover.
-    pub(crate) fn clone_machine(&mut self, i: usize, span: Time) -> bool {
+    pub fn clone_machine(&mut self, i: usize, span: Time) -> bool {
         if self.nodes[i].is_site() || self.old_machine.is_some() || !self.runs(i) || !self.may_lose_power(i) {
             return false;
         }

@@ -67,7 +67,7 @@ pub fn failover() -> Cost {
         stage.world.noted = Some(Vec::new());
         stage.world.power_off(PARIS);
         stage.run(SECOND);
-        let over = stage.guard_over(TIEBREAK, &tickets(1)[0]);
+        let over = stage.world.guard_over(TIEBREAK, &tickets(1)[0]);
         stage.run(12 * SECOND);
         let noted = stage.world.noted.take().unwrap_or_default();
         at(&noted, LYON, |note| matches!(note, Note::Acquired(..))) - over

@@ -7,24 +7,29 @@
 //! first violation, with the trace that led to it.
 
 mod case;
-#[cfg(test)]
-mod crosscheck;
 pub mod deadman;
 mod judge;
 mod machine;
-mod planted;
+#[doc(hidden)]
+pub mod planted;
 mod react;
-mod root;
-mod rules;
-mod scene;
-mod search;
+#[doc(hidden)]
+pub mod root;
+#[doc(hidden)]
+pub mod rules;
+#[doc(hidden)]
+pub mod scene;
+#[doc(hidden)]
+pub mod search;
 mod shared;
 mod site;
 mod space;
 mod tell;
 mod verdict;
-mod world;
-mod worlds;
+#[doc(hidden)]
+pub mod world;
+#[doc(hidden)]
+pub mod worlds;
 
 pub use case::{Case, Size};
 pub use planted::planted;

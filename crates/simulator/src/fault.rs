@@ -96,9 +96,9 @@ pub(crate) enum Sequel {
 
 /// A temporary slowdown of some operation.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Slow {
-    pub(crate) until: Time,
-    pub(crate) takes: Time,
+pub struct Slow {
+    pub until: Time,
+    pub takes: Time,
 }
 
 impl Slow {

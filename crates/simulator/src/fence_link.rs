@@ -81,7 +81,7 @@ impl World {
     }
 
     /// Breaks the connection, which may lose messages in flight. Returns whether there was one.
-    pub(crate) fn break_line(&mut self, i: usize) -> bool {
+    pub fn break_line(&mut self, i: usize) -> bool {
         let Some((generation, line)) = self.hang_up(i) else { return false };
         // A pump that has not yet seen the connection open is not notified that it closed.
         let linked = self.nodes[i]
@@ -94,7 +94,8 @@ impl World {
         true
     }
 
-    pub(crate) fn tell_site_pump(&mut self, i: usize, message: Message) {
+    /// Delivers a message of the fence daemon to the site daemon of node `i`.
+    pub fn tell_site_pump(&mut self, i: usize, message: Message) {
         let Some((generation, line)) = self.nodes[i].fence.line.connected else { return };
         let takes = self.ipc(i);
         let end = &mut self.nodes[i].fence.line;

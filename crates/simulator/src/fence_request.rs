@@ -9,14 +9,14 @@ use sitegate_types::{self as wire, Incarnation, Now};
 
 /// A request and its sender.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Asked {
-    pub(crate) client: ClientId,
-    pub(crate) request: Request,
+pub struct Asked {
+    pub client: ClientId,
+    pub request: Request,
 }
 
 /// A request of the site pump.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Request {
+pub enum Request {
     Order(Order),
     Renew(Vec<Renewal>),
 }
@@ -29,7 +29,7 @@ const WITHOUT_START: &str = "t7";
 
 /// A message to the site pump.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Message {
+pub enum Message {
     Linked(Vec<FenceReport>),
     Unlinked,
     /// The fence plans in force have changed.

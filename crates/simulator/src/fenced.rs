@@ -2,7 +2,8 @@
 
 mod actions;
 mod process;
-pub(crate) mod supervision;
+#[doc(hidden)]
+pub mod supervision;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,36 +19,36 @@ use crate::fence_request::{Asked, Request};
 
 /// The fencing state of one machine.
 #[derive(Default)]
-pub(crate) struct FenceHost {
-    pub(crate) pump: Option<FencePump<Asked>>,
-    pub(crate) generation: u64,
+pub struct FenceHost {
+    pub pump: Option<FencePump<Asked>>,
+    pub generation: u64,
     pub(crate) wake: Option<Time>,
     supervision: Supervision,
     /// The fence daemon's end of the connection to the site pump.
     pub(crate) line: FencedEnd,
     /// The fence daemon is frozen until this time.
-    pub(crate) frozen_until: Time,
+    pub frozen_until: Time,
     /// Publishing the leases fails until this time.
-    pub(crate) unpublished_until: Time,
+    pub unpublished_until: Time,
     /// Withdrawing all leases at once fails until this time.
-    pub(crate) unwithdrawn_until: Time,
+    pub unwithdrawn_until: Time,
     /// A slowdown of publishing.
-    pub(crate) slow_runtime: Slow,
+    pub slow_runtime: Slow,
     /// The leases after the current or next publication, if it changes more than was requested.
     unpublished: Option<Leases>,
     /// A slowdown of the connection to the member's process.
-    pub(crate) slow_line: Slow,
+    pub slow_line: Slow,
     /// The records on disk.
-    pub(crate) records: BTreeMap<Name, Record>,
+    pub records: BTreeMap<Name, Record>,
     /// Whether the disk is full, so that every write fails.
-    pub(crate) full: bool,
+    pub full: bool,
     /// Records being written, in order.
     unwritten: VecDeque<Vec<(Name, Record)>>,
     written_at: Time,
     /// The leases published in /run during this boot.
     pub(crate) leases: Leases,
     /// The resources that are actually running, with their tokens.
-    pub(crate) running: BTreeMap<Name, Token>,
+    pub running: BTreeMap<Name, Token>,
     /// The resources that were running when the machine was suspended.
     pub(crate) dormant: BTreeMap<Name, Token>,
     /// Whether the fence daemon was killed while the current plan was running or due.
@@ -55,9 +56,9 @@ pub(crate) struct FenceHost {
     /// Fence plans fail until this time, when an operator clears the obstacle.
     pub(crate) stuck_until: Time,
     /// In a scene: the ticket that only a reset stops. All levels end at once then.
-    pub(crate) unstoppable: Option<Name>,
+    pub unstoppable: Option<Name>,
     /// Start hooks that have not reached their exec yet. They outlive the fence daemon.
-    pub(crate) starting: Vec<(RunId, Name, Token)>,
+    pub starting: Vec<(RunId, Name, Token)>,
 }
 
 impl FenceHost {
@@ -79,7 +80,7 @@ pub(crate) struct FencedEnd {
 
 /// An event that the fence daemon waits for.
 #[derive(Debug)]
-pub(crate) enum Fencing {
+pub enum Fencing {
     Wake(Time),
     /// The monitor may have a check to run.
     Check,

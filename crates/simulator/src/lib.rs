@@ -5,18 +5,26 @@
 //! A run is a seed: it draws the formation, the clocks, the faults and the commands. It ends with a calm
 //! phase, in which faults stop and progress must follow. Every violation names its invariant
 //! (docs/dev/protocol.md, "Invariants") and the one command that replays the run.
+//!
+//! Hidden modules are public only for the scenes in `tests/`. As unit tests, those would compile the simulator twice.
 
-mod checks;
-mod clock;
+#[doc(hidden)]
+pub mod checks;
+#[doc(hidden)]
+pub mod clock;
 mod cloned_disk;
 pub mod cost;
 mod coverage;
-mod drive;
+#[doc(hidden)]
+pub mod drive;
 pub mod explore;
-mod fault;
+#[doc(hidden)]
+pub mod fault;
 mod fence_link;
-mod fence_request;
-mod fenced;
+#[doc(hidden)]
+pub mod fence_request;
+#[doc(hidden)]
+pub mod fenced;
 pub mod forecast;
 mod groups;
 mod machine;
@@ -24,21 +32,24 @@ mod maintenance;
 #[cfg(sitegate_mutants)]
 pub mod mutants;
 mod network;
-mod node;
-mod plan;
+#[doc(hidden)]
+pub mod node;
+#[doc(hidden)]
+pub mod plan;
 mod planned_stops;
-mod predictions;
+#[doc(hidden)]
+pub mod predictions;
 mod process;
 mod programs;
-#[cfg(test)]
-mod regressions;
 mod reshape;
-mod rng;
+#[doc(hidden)]
+pub mod rng;
 mod run;
 pub mod script;
 mod story;
 mod workload;
-mod world;
+#[doc(hidden)]
+pub mod world;
 
 pub use checks::Violation;
 pub use coverage::Coverage;

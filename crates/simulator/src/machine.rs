@@ -8,7 +8,7 @@ use crate::world::{Happening, World, trace_seconds};
 
 impl World {
     /// Cuts the power of `i`, which stops everything on it.
-    pub(crate) fn power_off(&mut self, i: usize) {
+    pub fn power_off(&mut self, i: usize) {
         if !self.nodes[i].up {
             return;
         }
@@ -24,7 +24,8 @@ impl World {
         self.checks_powered_off(i);
     }
 
-    pub(crate) fn boot(&mut self, i: usize) {
+    /// Boots node `i`.
+    pub fn boot(&mut self, i: usize) {
         if self.nodes[i].up || self.dead == Some(i) {
             return;
         }
@@ -38,7 +39,7 @@ impl World {
     }
 
     /// Suspends the machine: nothing runs on it, and only one of its clocks advances.
-    pub(crate) fn suspend(&mut self, i: usize, span: Time) -> bool {
+    pub fn suspend(&mut self, i: usize, span: Time) -> bool {
         if !self.nodes[i].up || self.nodes[i].is_asleep(self.time) {
             return false;
         }
@@ -90,7 +91,7 @@ impl World {
     }
 
     /// Changes the clocks of `i`, and reschedules the timers that depend on them.
-    pub(crate) fn change_clocks(&mut self, i: usize, change: impl FnOnce(&mut Clocks, Time)) {
+    pub fn change_clocks(&mut self, i: usize, change: impl FnOnce(&mut Clocks, Time)) {
         change(&mut self.nodes[i].clocks, self.time);
         self.checks.clocks_changed(i, self.nodes[i].clocks, self.time);
         if let Some(process) = &mut self.nodes[i].process {

@@ -6,7 +6,7 @@ use crate::rng::Rng;
 
 /// The network: which directions are cut, and until when.
 #[derive(Clone, Debug)]
-pub(crate) struct Network {
+pub struct Network {
     plan: NetworkPlan,
     n: usize,
     cut_until: Vec<Time>,
@@ -19,13 +19,13 @@ impl Network {
     }
 
     /// Cuts the direction from `from` to `to`.
-    pub(crate) fn cut(&mut self, from: usize, to: usize, until: Time) {
+    pub fn cut(&mut self, from: usize, to: usize, until: Time) {
         let link = &mut self.cut_until[from * self.n + to];
         *link = until.max(*link);
     }
 
     /// Ends all network faults.
-    pub(crate) fn heal(&mut self) {
+    pub fn heal(&mut self) {
         self.cut_until.fill(0);
         self.calm = true;
     }

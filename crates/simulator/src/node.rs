@@ -13,36 +13,36 @@ use crate::fault::Slow;
 use crate::fenced::FenceHost;
 
 /// One machine of the formation.
-pub(crate) struct Node {
-    pub(crate) id: MemberId,
+pub struct Node {
+    pub id: MemberId,
     pub(crate) role: Role,
-    pub(crate) clocks: Clocks,
-    pub(crate) disk: Disk,
+    pub clocks: Clocks,
+    pub disk: Disk,
     /// The settings in the machine's files.
-    pub(crate) settings: Settings,
+    pub settings: Settings,
     /// The number of the current boot. A machine that is down is between two boots.
     pub(crate) boot: u64,
     pub(crate) up: bool,
     /// The store's last commit according to /run, and the boot that wrote it.
-    pub(crate) proof: Option<(u64, u64)>,
-    pub(crate) process: Option<Process>,
+    pub proof: Option<(u64, u64)>,
+    pub process: Option<Process>,
     /// Identifies the current process. Events for an earlier process are dropped.
     pub(crate) generation: u64,
-    pub(crate) fence: FenceHost,
+    pub fence: FenceHost,
     /// The machine is suspended until this time.
     pub(crate) asleep_until: Time,
     /// A slowdown of the disk.
-    pub(crate) slow_disk: Slow,
+    pub slow_disk: Slow,
     /// Hooks and checks fail more often until this time.
     pub(crate) ill_until: Time,
     /// A ticket whose every start fails here.
-    pub(crate) broken: Option<sitegate_protocol::TicketName>,
+    pub broken: Option<sitegate_protocol::TicketName>,
     /// In scenes: the check before acquiring always fails until this time.
-    pub(crate) unready_until: Time,
+    pub unready_until: Time,
     /// Whether every `start` hook fails here.
-    pub(crate) fails_starts: bool,
+    pub fails_starts: bool,
     /// Administrators' changes to this machine.
-    pub(crate) edits: Edits,
+    pub edits: Edits,
 }
 
 /// The name of whichever member runs on machine `i`.
@@ -52,9 +52,9 @@ pub(crate) fn machine_name(i: usize) -> String {
 
 /// How a machine differs from the formation's plan, because of administrators.
 #[derive(Default)]
-pub(crate) struct Edits {
+pub struct Edits {
     /// In scenes: a configuration error voids the machine's receipts.
-    pub(crate) is_void: bool,
+    pub is_void: bool,
     /// The member list in the machine's formation.toml, while it differs from the formation's.
     pub(crate) members: Option<BTreeMap<MemberId, Role>>,
     /// Whether the longer fence plan is in force.
@@ -73,9 +73,9 @@ pub(crate) struct DeafDeputy {
 
 /// The store of one member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Disk {
-    pub(crate) durable: Durable,
-    pub(crate) lsn: u64,
+pub struct Disk {
+    pub durable: Durable,
+    pub lsn: u64,
     /// A backup of the store.
     pub(crate) image: Option<Box<(Durable, u64)>>,
     /// Whether the store has lost state since the member last voted.
@@ -84,7 +84,7 @@ pub(crate) struct Disk {
 
 /// The disk on the node to which a seat has moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Found {
+pub enum Found {
     /// An older store, not marked as such.
     Older,
     /// An older store, which the node's deputy has marked with the member's incarnation.
@@ -95,19 +95,19 @@ pub(crate) enum Found {
 
 impl Disk {
     /// A store as `init` creates it, which is also the first backup.
-    pub(crate) fn new(identity: Identity) -> Self {
+    pub fn new(identity: Identity) -> Self {
         let durable = Durable::new(identity);
         Self { image: Some(Box::new((durable.clone(), 0))), durable, lsn: 0, suspect: false }
     }
 }
 
 /// A running member.
-pub(crate) struct Process {
+pub struct Process {
     pub(crate) pump: MemberPump,
     /// Relays the member's orders to the fence daemon.
     pub(crate) site_pump: SitePump,
     /// The commit in progress.
-    pub(crate) committing: Option<Turn>,
+    pub committing: Option<Turn>,
     /// Events not yet read, because the process is frozen or its queues are full.
     pub(crate) inbox: VecDeque<Event>,
     pub(crate) frozen_until: Time,
@@ -119,7 +119,7 @@ impl Process {
         Self { pump, site_pump, committing: None, inbox: VecDeque::new(), frozen_until: 0, wake: None }
     }
 
-    pub(crate) const fn member(&self) -> &Member {
+    pub const fn member(&self) -> &Member {
         self.pump.member()
     }
 
@@ -169,7 +169,7 @@ impl Store for Disk {
 }
 
 impl Node {
-    pub(crate) fn now(&self, time: Time) -> Now {
+    pub fn now(&self, time: Time) -> Now {
         self.clocks.now(time)
     }
 
@@ -181,7 +181,7 @@ impl Node {
         matches!(self.role, Role::Site)
     }
 
-    pub(crate) fn votes(&self) -> bool {
+    pub fn votes(&self) -> bool {
         self.process.as_ref().is_some_and(|p| p.member().is_voting())
     }
 }

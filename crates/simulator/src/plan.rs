@@ -48,31 +48,31 @@ impl Options {
 /// All parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    pub(crate) options: Options,
-    pub(crate) members: Vec<MemberPlan>,
+    pub options: Options,
+    pub members: Vec<MemberPlan>,
     pub(crate) tickets: Vec<TicketName>,
     /// An additional manual ticket.
     pub(crate) manual: Option<ManualPlan>,
-    pub(crate) settings: Settings,
+    pub settings: Settings,
     /// Editions of the tickets' configuration, which differ in E, A and takeover.
-    pub(crate) editions: Vec<Table<TicketName, Arc<TicketSettings>>>,
-    pub(crate) network: NetworkPlan,
-    pub(crate) fence: FencePlan,
-    pub(crate) faults: FaultPlan,
+    pub editions: Vec<Table<TicketName, Arc<TicketSettings>>>,
+    pub network: NetworkPlan,
+    pub fence: FencePlan,
+    pub faults: FaultPlan,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct MemberPlan {
-    pub(crate) id: MemberId,
-    pub(crate) role: Role,
-    pub(crate) clocks: Clocks,
+pub struct MemberPlan {
+    pub id: MemberId,
+    pub role: Role,
+    pub clocks: Clocks,
 }
 
 /// The behaviour of the healthy network.
 #[derive(Clone, Debug)]
-pub(crate) struct NetworkPlan {
-    pub(crate) delay_min: Time,
-    pub(crate) delay_max: Time,
+pub struct NetworkPlan {
+    pub delay_min: Time,
+    pub delay_max: Time,
     pub(crate) loss_percent: u64,
     pub(crate) duplicate_percent: u64,
     /// The longest of the rare delays that deliver a reply after its request was given up.
@@ -82,21 +82,21 @@ pub(crate) struct NetworkPlan {
 
 /// The fault rates of a run.
 #[derive(Clone, Debug)]
-pub(crate) struct FaultPlan {
+pub struct FaultPlan {
     pub(crate) every: Time,
     pub(crate) commands_every: Time,
     /// Crashes between commit and effects, in a million commits.
     pub(crate) crash_at_commit: u64,
     pub(crate) commit_min: Time,
     /// The longest check before acquiring.
-    pub(crate) check_max: Time,
+    pub check_max: Time,
     /// The longest stop hook.
-    pub(crate) stop_max: Time,
+    pub stop_max: Time,
     /// The longest delay before a daemon is started.
     pub(crate) start_max: Time,
     pub(crate) commit_max: Time,
     /// Whether disks are also rolled back and wiped. If so, no member trusts an unproven disk.
-    pub(crate) disks: bool,
+    pub disks: bool,
     /// Members are added and removed, and the configuration is committed by the quorum.
     pub(crate) reshapes: bool,
     /// The kind of fault that this run favours.
@@ -184,7 +184,7 @@ impl Plan {
     }
 
     /// The settings as `member` has them, after it has read edition `edition` of the configuration.
-    pub(crate) fn settings_of(&self, member: MemberId, edition: usize) -> Settings {
+    pub fn settings_of(&self, member: MemberId, edition: usize) -> Settings {
         let site = self.settings.members.get(&member) == Some(&Role::Site);
         let local = if site { self.settings.local.clone() } else { Table::new() };
         let tickets = self.editions[edition % self.editions.len()].clone();

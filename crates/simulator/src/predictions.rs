@@ -24,7 +24,7 @@ const LOOK: Time = 50 * MS;
 
 /// A change whose result is predicted.
 #[derive(Clone, Debug)]
-pub(crate) enum Trial {
+pub enum Trial {
     Nothing,
     Lose(usize),
     Command(Command),
@@ -159,7 +159,7 @@ impl World {
         }
     }
 
-    pub(crate) fn compare_with_prediction(&mut self, trial: &Trial) {
+    pub fn compare_with_prediction(&mut self, trial: &Trial) {
         let via = self.draw_live();
         let Some((prospects, snapshot)) = self.observe(via).filter(|_| !self.checks.is_violated()) else {
             return;

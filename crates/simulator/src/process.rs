@@ -15,7 +15,8 @@ use crate::node::Process;
 use crate::world::{Happening, World};
 
 impl World {
-    pub(crate) fn start_member(&mut self, i: usize) {
+    /// Starts the member process of node `i`.
+    pub fn start_member(&mut self, i: usize) {
         let settings = self.settings_in_use(i);
         let nonce = Nonce(self.births.next());
         let seed = self.births.next();
@@ -46,7 +47,8 @@ impl World {
         self.generations
     }
 
-    pub(crate) fn kill_member(&mut self, i: usize) {
+    /// Kills the member process of node `i`.
+    pub fn kill_member(&mut self, i: usize) {
         self.leave_commit(i);
         self.checks_member_killed(i);
         if self.nodes[i].process.take().is_some() {
@@ -59,7 +61,8 @@ impl World {
         }
     }
 
-    pub(crate) fn arrive(&mut self, to: usize, from: usize, frame: Frame) {
+    /// Hands a frame from the network to node `to`.
+    pub fn arrive(&mut self, to: usize, from: usize, frame: Frame) {
         // Members with different lists refuse each other's connections.
         if self.nodes[to].process.is_none() || self.nodes[to].edits.members != self.nodes[from].edits.members
         {
@@ -82,7 +85,8 @@ impl World {
         ValidFrame::check(frame, sender, &node.settings)
     }
 
-    pub(crate) fn deliver(&mut self, i: usize, event: Event) {
+    /// Queues an event for the member of node `i`.
+    pub fn deliver(&mut self, i: usize, event: Event) {
         if self.nodes[i].is_asleep(self.time) {
             let at = self.nodes[i].asleep_until;
             let generation = self.nodes[i].generation;

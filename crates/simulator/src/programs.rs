@@ -78,7 +78,7 @@ impl World {
 
     /// A start hook reaches its exec, which succeeds only if its lease is still published and has not
     /// expired.
-    pub(crate) fn exec_start(&mut self, i: usize, generation: u64, run: RunId, name: &Name, token: Token) {
+    pub fn exec_start(&mut self, i: usize, generation: u64, run: RunId, name: &Name, token: Token) {
         let node = &mut self.nodes[i];
         let now = node.clocks.now(self.time);
         let waiting = node.fence.starting.iter().position(|(r, n, t)| (r, n, t) == (&run, name, &token));

@@ -65,13 +65,14 @@ impl World {
     }
 
     /// The command for `change`, with the members that the formation was bootstrapped with.
-    pub(crate) fn change(&self, change: MemberChange) -> Command {
+    pub fn change(&self, change: MemberChange) -> Command {
         let listed: BTreeMap<MemberId, Profile> =
             self.nodes.iter().enumerate().map(|(i, node)| (node.id, self.profile(i))).collect();
         Command::Members(Box::new(MemberRequest { change, listed, dry_run: false }))
     }
 
-    pub(crate) fn add(&self, i: usize) -> Command {
+    /// The command that adds node `i` to the formation.
+    pub fn add(&self, i: usize) -> Command {
         self.change(MemberChange::Add(self.profile(i), None))
     }
 
@@ -80,7 +81,7 @@ impl World {
     }
 
     /// The command that replaces the configuration known at `via`. Its text starts with an edition number.
-    pub(crate) fn configure(&mut self, via: usize) -> Command {
+    pub fn configure(&mut self, via: usize) -> Command {
         let known =
             self.nodes[via].process.as_ref().and_then(|process| process.member().view().revisions.pop());
         let text = format!("{} {}", self.rng.index(self.plan.editions.len()), self.rng.next());
@@ -110,7 +111,7 @@ impl World {
     }
 
     /// Sets machine `i` up for the member that was added under its name, if there is a new one.
-    pub(crate) fn install(&mut self, i: usize) {
+    pub fn install(&mut self, i: usize) {
         let Some(membership) = self.checks.members.newest.clone() else { return };
         let joins =
             |id: &MemberId| *id != self.nodes[i].id && membership.status(*id) == Some(MemberStatus::Joining);

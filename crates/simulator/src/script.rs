@@ -53,47 +53,61 @@ pub fn play(scene: &str) -> String {
 }
 
 /// `plan` without a check before acquiring.
-pub(crate) fn without_check(mut plan: Plan) -> Plan {
+pub fn without_check(mut plan: Plan) -> Plan {
     plan.settings.local.values_mut().for_each(|local| local.check = None);
     plan
 }
 
-pub(crate) const PARIS: usize = 0;
-pub(crate) const LYON: usize = 1;
-pub(crate) const TIEBREAK: usize = 2;
+/// The index of the first site.
+pub const PARIS: usize = 0;
+/// The index of the second site.
+pub const LYON: usize = 1;
+/// The index of the arbitrator.
+pub const TIEBREAK: usize = 2;
 
-/// A world without randomness.
+impl World {
+    /// A world without randomness.
+    pub fn staged(plan: Plan) -> Self {
+        let mut world = Self::new(plan, false);
+        world.calm = true;
+        world
+    }
+
+    /// Runs for `span`, and panics if an invariant is broken.
+    pub fn run_cleanly(&mut self, span: Time) {
+        self.run_until(self.time + span);
+        let violation = self.checks.take_violation();
+        assert!(violation.is_none(), "a scene breaks no invariant: {violation:?}");
+    }
+
+    /// The true time at which `node` stops waiting for the lease of `ticket`, unless the lease is renewed.
+    pub fn guard_over(&self, node: usize, ticket: &TicketName) -> Time {
+        let node = &self.nodes[node];
+        let now = node.clocks.now(self.time);
+        let remaining = node.process.as_ref().and_then(|process| {
+            let guard = process.member().ticket_view(ticket).guard?;
+            process.member().view().remaining(&guard, now)
+        });
+        self.time + remaining.map_or(0, sitegate_protocol::Span::as_nanos)
+    }
+}
+
+/// A world without randomness, and the steps of the traced scenes.
 pub(crate) struct Stage {
     pub(crate) world: World,
 }
 
 impl Stage {
-    pub(crate) fn new() -> Self {
+    fn new() -> Self {
         Self::of(plan(vec![db()], 5 * MS, MS))
     }
 
     pub(crate) fn of(plan: Plan) -> Self {
-        let mut world = World::new(plan, false);
-        world.calm = true;
-        Self { world }
+        Self { world: World::staged(plan) }
     }
 
     pub(crate) fn run(&mut self, span: Time) {
-        let until = self.world.time + span;
-        self.world.run_until(until);
-        let violation = self.world.checks.take_violation();
-        assert!(violation.is_none(), "a scene breaks no invariant: {violation:?}");
-    }
-
-    /// The true time at which `node` stops waiting for the lease of `ticket`, unless the lease is renewed.
-    pub(crate) fn guard_over(&self, node: usize, ticket: &TicketName) -> Time {
-        let node = &self.world.nodes[node];
-        let now = node.clocks.now(self.world.time);
-        let remaining = node.process.as_ref().and_then(|process| {
-            let guard = process.member().ticket_view(ticket).guard?;
-            process.member().view().remaining(&guard, now)
-        });
-        self.world.time + remaining.map_or(0, sitegate_protocol::Span::as_nanos)
+        self.world.run_cleanly(span);
     }
 
     fn text(self) -> String {
@@ -234,7 +248,7 @@ impl Stage {
 }
 
 /// A plan in which db is a manual ticket.
-pub(crate) fn manual() -> Plan {
+pub fn manual() -> Plan {
     let mut plan = without_check(plan(vec![db()], 5 * MS, MS));
     for tickets in plan.editions.iter_mut().chain([&mut plan.settings.tickets]) {
         tickets.values_mut().map(Arc::make_mut).for_each(|ticket| ticket.manual = Some(Twice::Fence));
@@ -242,16 +256,18 @@ pub(crate) fn manual() -> Plan {
     plan
 }
 
-pub(crate) fn db() -> TicketName {
+/// The ticket of most scenes.
+pub fn db() -> TicketName {
     TicketName::new("db").unwrap_or_else(|_| unreachable!("a ticket name"))
 }
 
-pub(crate) fn member(id: u8) -> MemberId {
+/// The member with this id.
+pub fn member(id: u8) -> MemberId {
     MemberId::new(id).unwrap_or_else(|| unreachable!("not 0"))
 }
 
 /// Two sites and an arbitrator with true clocks; messages and commits always take the same time.
-pub(crate) fn plan(tickets: Vec<TicketName>, one_way: Time, commit: Time) -> Plan {
+pub fn plan(tickets: Vec<TicketName>, one_way: Time, commit: Time) -> Plan {
     let true_clock = Clock::new(SECOND, 0);
     let clocks = Clocks { boot: true_clock, raw: true_clock };
     let roles = [Role::Site, Role::Site, Role::Arbitrator];

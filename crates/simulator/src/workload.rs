@@ -11,9 +11,9 @@ use crate::clock::Time;
 
 /// The commands of a run.
 #[derive(Default)]
-pub(crate) struct Workload {
+pub struct Workload {
     next: u64,
     /// Pending commands, each with its member and when it was issued.
-    pub(crate) open: BTreeMap<CommandId, (Command, usize, Time)>,
+    pub open: BTreeMap<CommandId, (Command, usize, Time)>,
     pub(crate) done: u64,
 }

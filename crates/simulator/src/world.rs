@@ -126,31 +126,31 @@ const AT_ONCE_MAX: u64 = 100_000;
 pub(crate) type Loss = Box<dyn Fn(usize, usize, &Frame) -> bool>;
 
 /// A run in progress.
-pub(crate) struct World {
-    pub(crate) plan: Plan,
-    pub(crate) time: Time,
-    pub(crate) nodes: Vec<Node>,
-    pub(crate) network: Network,
-    pub(crate) rng: Rng,
+pub struct World {
+    pub plan: Plan,
+    pub time: Time,
+    pub nodes: Vec<Node>,
+    pub network: Network,
+    pub rng: Rng,
     /// A separate random stream for the seeds of new processes, so that other draws do not change their retry
     /// jitter.
     pub(crate) births: Rng,
-    pub(crate) checks: Checks,
-    pub(crate) workload: Workload,
-    pub(crate) events: u64,
+    pub checks: Checks,
+    pub workload: Workload,
+    pub events: u64,
     /// A run that handles more events than this is in an endless loop.
-    pub(crate) events_max: u64,
+    pub events_max: u64,
     /// Events since time last advanced.
     at_once: u64,
     pub(crate) frames: u64,
     pub(crate) messages: u64,
-    pub(crate) commits: u64,
+    pub commits: u64,
     pub(crate) coverage: Coverage,
-    pub(crate) calm: bool,
+    pub calm: bool,
     /// In scenes: no start hook hangs.
-    pub(crate) prompt_starts: bool,
+    pub prompt_starts: bool,
     /// Every start hook fails until this time.
-    pub(crate) starts_fail_until: Time,
+    pub starts_fail_until: Time,
     /// A machine that stays without power for good.
     pub(crate) dead: Option<usize>,
     /// The original of a cloned machine, still running under the same name.
@@ -158,11 +158,11 @@ pub(crate) struct World {
     pub(crate) print: bool,
     pub(crate) story: Option<Story>,
     /// Every note with its time and node, if notes are being collected.
-    pub(crate) noted: Option<Vec<(Time, usize, Note)>>,
+    pub noted: Option<Vec<(Time, usize, Note)>>,
     /// In scenes: the replies to commands.
-    pub(crate) answers: Vec<(sitegate_protocol::CommandId, sitegate_protocol::Reply)>,
+    pub answers: Vec<(sitegate_protocol::CommandId, sitegate_protocol::Reply)>,
     /// In scenes: which frames are lost.
-    pub(crate) lost: Option<Loss>,
+    pub lost: Option<Loss>,
     /// The number of processes started so far, across all members.
     pub(crate) generations: u64,
     /// The event queue: each event's time, its sequence number and its index in `happenings`.

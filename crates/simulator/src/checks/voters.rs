@@ -10,9 +10,9 @@ use crate::node::{Node, machine_name};
 
 /// The members, as the stores have had them.
 #[derive(Default)]
-pub(crate) struct Memberships {
+pub struct Memberships {
     /// The newest membership that any store has had; `None` while the members are those of the bootstrap.
-    pub(crate) newest: Option<Arc<Membership>>,
+    pub newest: Option<Arc<Membership>>,
     /// The epochs in which today's voters, and the last recovery, began.
     pub(super) voters_since: Epoch,
     pub(super) recovered_in: Epoch,
@@ -24,7 +24,7 @@ pub(crate) struct Memberships {
 
 impl Memberships {
     /// The id of the member that has the name of machine `i`, which may not be installed yet.
-    pub(crate) fn current_id(&self, nodes: &[Node], i: usize) -> Option<MemberId> {
+    pub fn current_id(&self, nodes: &[Node], i: usize) -> Option<MemberId> {
         self.newest.as_ref().map_or(Some(nodes[i].id), |membership| membership.named(&machine_name(i)))
     }
 }

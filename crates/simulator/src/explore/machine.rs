@@ -76,7 +76,7 @@ pub(crate) enum Input {
 
 /// A fault during a reaction: the turn in which it strikes, and how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) struct Hitch {
+pub struct Hitch {
     pub(crate) turn: u8,
     pub(crate) how: How,
 }

@@ -15,7 +15,7 @@ use crate::script::db;
 const TICKS_MAX: u16 = 100;
 
 /// The root of the exploration, played from the bootstrap without faults.
-pub(super) fn root(rules: &mut Rules<'_>) -> Scene {
+pub fn root(rules: &mut Rules<'_>) -> Scene {
     let world = rules.world;
     let machines = (0..world.n()).map(|i| Shared::new(Machine::new(world, i))).collect();
     let scene = Scene {

@@ -13,7 +13,7 @@ use super::world::{Fault, World};
 
 /// One possible event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Choice {
+pub enum Choice {
     /// No fault occurs, and a delayed frame stays delayed.
     Pass,
     Cut(usize, Way),
@@ -43,13 +43,13 @@ pub(super) struct Known {
 }
 
 /// The rules of a world.
-pub(crate) struct Rules<'a> {
+pub struct Rules<'a> {
     pub(crate) world: &'a World,
     pub(super) known: Known,
 }
 
 impl<'a> Rules<'a> {
-    pub(crate) fn new(world: &'a World) -> Self {
+    pub fn new(world: &'a World) -> Self {
         Self { world, known: Known::default() }
     }
 

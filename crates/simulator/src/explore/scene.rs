@@ -10,7 +10,7 @@ use super::world::Budget;
 
 /// The direction in which a member is cut off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Way {
+pub enum Way {
     Both,
     /// The member receives nothing.
     In,
@@ -52,7 +52,7 @@ pub(crate) enum At {
 
 /// One explored state. It contains everything that affects the future, including the judge's memory.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Scene {
+pub struct Scene {
     pub(crate) tick: u16,
     pub(crate) end: u16,
     pub(crate) at: At,
@@ -72,7 +72,7 @@ pub(crate) struct Scene {
     pub(crate) left: Budget,
     pub(crate) commanded: bool,
     pub(crate) judge: Shared<Judge>,
-    pub(crate) broken: Option<Broken>,
+    pub broken: Option<Broken>,
 }
 
 impl Scene {

@@ -8,7 +8,7 @@ use sitegate_protocol::Token;
 use super::shared::hash_of;
 
 /// A state space. Each state belongs to one tick.
-pub(crate) trait Space {
+pub trait Space {
     /// A state, with everything that affects the future.
     type State: Clone + Hash;
     /// One possible event.

@@ -57,7 +57,7 @@ impl World {
 
     /// The member at `i` reloads its files. It keeps its member list, committed version and known fence
     /// plans.
-    pub(crate) fn reload_with(&mut self, i: usize, mut settings: Settings) {
+    pub fn reload_with(&mut self, i: usize, mut settings: Settings) {
         settings.local = self.nodes[i].settings.local.clone();
         settings.version = self.nodes[i].settings.version;
         settings.members.clone_from(&self.nodes[i].settings.members);
@@ -89,7 +89,7 @@ impl World {
     }
 
     /// Restarts `i` with only the first `kept` members in its list.
-    pub(crate) fn edit_members(&mut self, i: usize, kept: usize) {
+    pub fn edit_members(&mut self, i: usize, kept: usize) {
         let members: Vec<(MemberId, Role)> = self.nodes[..kept].iter().map(|n| (n.id, n.role)).collect();
         self.trace(i, || format!("its formation.toml lists {kept} members"));
         self.nodes[i].edits.members = Some(members.into_iter().collect());
@@ -97,7 +97,7 @@ impl World {
     }
 
     /// Switches between the two plans, unless the edit would have to wait.
-    pub(crate) fn replan(&mut self, i: usize) -> bool {
+    pub fn replan(&mut self, i: usize) -> bool {
         let node = &mut self.nodes[i];
         let is_long = !node.edits.long_plan;
         let Some(pump) = node.fence.pump.as_mut() else { return false };
@@ -145,7 +145,7 @@ impl World {
     }
 
     /// Cuts off a deputy of site `i` for a while. It keeps the deadlines of the tickets that are running now.
-    pub(crate) fn deafen_deputy(&mut self, i: usize, span: Time) -> bool {
+    pub fn deafen_deputy(&mut self, i: usize, span: Time) -> bool {
         let node = &self.nodes[i];
         if !node.is_site() || node.edits.deputy.is_some() {
             return false;
@@ -173,7 +173,7 @@ impl World {
 
     /// Stops every member, gives it a new store and restarts it. Fence daemons keep their state, and
     /// resources keep running.
-    pub(crate) fn init_everywhere(&mut self) {
+    pub fn init_everywhere(&mut self) {
         self.old_machine = None;
         (0..self.nodes.len()).for_each(|i| self.kill_member(i));
         // Frames in flight are lost with the connections.

@@ -121,7 +121,7 @@ impl World {
         runs
     }
 
-    pub(crate) fn freeze(&mut self, i: usize, span: Time) -> bool {
+    pub fn freeze(&mut self, i: usize, span: Time) -> bool {
         let until = self.time + span;
         let generation = self.nodes[i].generation;
         // An already frozen process keeps its wake-up time, so that its unread events stay in order.

@@ -40,7 +40,7 @@ impl World {
 
     /// Moves the member to another node, whose deadlines are earlier by `behind` because its last poll was a
     /// while ago.
-    pub(crate) fn move_seat(&mut self, i: usize, behind: Time, found: Found) {
+    pub fn move_seat(&mut self, i: usize, behind: Time, found: Found) {
         let node = &self.nodes[i];
         let drift = self.plan.settings.timing.drift;
         let host = &node.fence;

@@ -17,7 +17,7 @@ const SAVE: Time = 500_000;
 
 impl World {
     /// Carries out the pending actions of the fence daemon of `i`.
-    pub(crate) fn carry_out_fencing(&mut self, i: usize) {
+    pub fn carry_out_fencing(&mut self, i: usize) {
         while let Some(action) = self.nodes[i].fence.pump.as_mut().and_then(FencePump::next) {
             match action {
                 // The simulator ends a resource only through the kill that follows.

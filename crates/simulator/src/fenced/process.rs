@@ -88,7 +88,7 @@ impl World {
         self.kill_fenced(i)
     }
 
-    pub(crate) fn kill_fenced(&mut self, i: usize) -> bool {
+    pub fn kill_fenced(&mut self, i: usize) -> bool {
         let runs = self.end_fenced(i);
         if runs {
             self.trace(i, || "fence daemon killed".into());
@@ -99,7 +99,7 @@ impl World {
         runs
     }
 
-    pub(crate) fn on_fencing(&mut self, i: usize, generation: u64, fencing: Fencing) {
+    pub fn on_fencing(&mut self, i: usize, generation: u64, fencing: Fencing) {
         if let Fencing::Start(run, name, token) = fencing {
             return self.exec_start(i, generation, run, &name, token);
         }

@@ -12,7 +12,7 @@ use super::{Fencing, Supervision};
 use crate::fence_request::Message;
 use crate::world::{Happening, World};
 
-pub(crate) const TERMS: Terms = Terms {
+pub const TERMS: Terms = Terms {
     every: Span::from_secs(1),
     start_within: Span::from_secs(2),
     failover_after: Some(Span::from_secs(3)),
@@ -20,7 +20,7 @@ pub(crate) const TERMS: Terms = Terms {
 
 impl World {
     /// A service that has started at `i` dies. False if there is none.
-    pub(crate) fn kill_service(&mut self, i: usize) -> bool {
+    pub fn kill_service(&mut self, i: usize) -> bool {
         let started = |(name, view): (&Name, sitegate_deadman::View<'_>)| match view.state {
             State::Armed { token, activity: Activity::Started, .. } => Some((name.clone(), token)),
             _ => None,
@@ -111,7 +111,7 @@ impl World {
     }
 
     /// Replaces the injected findings of `i`.
-    pub(crate) fn inject_findings(&mut self, i: usize, findings: Vec<SiteFault>) {
+    pub fn inject_findings(&mut self, i: usize, findings: Vec<SiteFault>) {
         if self.nodes[i].fence.supervision.injected != findings {
             self.nodes[i].fence.supervision.injected = findings;
             self.report_findings(i);

@@ -7,20 +7,20 @@ use crate::rng::Rng;
 
 /// The durations of fencing, all of which fit in A.
 #[derive(Clone, Debug)]
-pub(crate) struct FencePlan {
+pub struct FencePlan {
     pub(crate) kill_within: Time,
-    pub(crate) levels: Vec<Time>,
+    pub levels: Vec<Time>,
     /// How often a step takes its whole time limit.
-    pub(crate) worst_percent: u64,
+    pub worst_percent: u64,
     /// The longest delay between the site daemon and the fence daemon.
     pub(crate) ipc_max: Time,
     /// How soon a dead fence daemon is restarted.
-    pub(crate) restart: Time,
+    pub restart: Time,
     /// Whether A has room for one restart of the plan after the fence daemon was killed in the middle of it.
     pub(crate) twice: bool,
     /// How much longer the last level takes in the longer of the two plans that administrators switch
     /// between.
-    pub(crate) stretch: Time,
+    pub stretch: Time,
 }
 
 pub(super) fn draw_fence(rng: &mut Rng) -> FencePlan {

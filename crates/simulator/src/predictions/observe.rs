@@ -15,7 +15,7 @@ use crate::world::World;
 impl World {
     /// The model's inputs at member `i`, with the reports of the running members. All must have been stable
     /// for a while.
-    pub(crate) fn observe(&self, i: usize) -> Option<(Prospects, Snapshot)> {
+    pub fn observe(&self, i: usize) -> Option<(Prospects, Snapshot)> {
         let snapshot = self.snapshot(i)?;
         let status = |j: usize| MemberStatus {
             id: self.nodes[j].id.get(),

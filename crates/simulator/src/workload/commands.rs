@@ -42,7 +42,7 @@ impl World {
 
     /// The caller of a command stops waiting. Once its member has seen that, the command must not undo a
     /// later one. Until then it stays open for the observer.
-    pub(crate) fn time_out(&mut self, id: CommandId) {
+    pub fn time_out(&mut self, id: CommandId) {
         let Some(&(_, via, _)) = self.workload.open.get(&id) else { return };
         let is_idle = |process: &Process| !process.pump.is_committing() && process.inbox.is_empty();
         let at_once = self.runs(via) && self.nodes[via].process.as_ref().is_some_and(is_idle);
@@ -165,7 +165,7 @@ impl World {
     }
 
     /// Issues `command` at node `via`, if a member runs there.
-    pub(crate) fn command(&mut self, via: usize, command: Command) -> Option<CommandId> {
+    pub fn command(&mut self, via: usize, command: Command) -> Option<CommandId> {
         if self.nodes[via].process.is_none() || !self.is_honest(&command) {
             return None;
         }

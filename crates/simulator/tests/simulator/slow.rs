@@ -1,4 +1,5 @@
 //! Sweeps of seeds and explorations of whole worlds. `-- --skip slow::` leaves them out.
 
+mod crosscheck;
 mod explore;
 mod seeds;

@@ -32,7 +32,7 @@ pub(crate) struct Scene {
     pub(super) jobs: Vec<Job>,
     pub(super) left: Left,
     pub(super) judge: Judge,
-    pub(super) broken: Option<Broken>,
+    pub broken: Option<Broken>,
 }
 
 /// A running resource.

@@ -1,4 +1,4 @@
-//! A few hundred random runs. Past failures are staged in `src/regressions` instead.
+//! A few hundred random runs. Past failures are staged in `regressions` instead.
 
 use std::ops::Range;
 

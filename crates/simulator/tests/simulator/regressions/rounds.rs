@@ -117,7 +117,7 @@ fn bereaved(seed: u64, check_max: Time) -> Stage {
 /// Asserts that lyon takes over at the first attempt. Otherwise two candidates split the votes, and both must
 /// wait for the leases of the failed proposals to expire.
 fn lyon_succeeds_at_once(s: &mut Stage, seed: u64, slow: Time) {
-    let over = (LYON..7).map(|i| s.guard_over(i, &db())).max().expect("some");
+    let over = (LYON..7).map(|i| s.world.guard_over(i, &db())).max().expect("some");
     let rtt = s.world.plan.settings.timing.rtt_max.as_nanos();
     s.run(over - s.world.time - MS);
     s.slow_disk(LYON, slow);

@@ -8,9 +8,9 @@ use sitegate_protocol::{
 use sitegate_types::Span;
 
 use super::*;
-use crate::fenced::Fencing;
-use crate::node::Disk;
-use crate::script::manual;
+use sitegate_simulator::fenced::Fencing;
+use sitegate_simulator::node::Disk;
+use sitegate_simulator::script::manual;
 
 fn takes(site: usize) -> Command {
     Command::Grant(db(), id_of(site))

@@ -7,7 +7,7 @@ use sitegate_protocol::{
 };
 
 use super::*;
-use crate::script::manual;
+use sitegate_simulator::script::manual;
 
 fn reload(s: &mut Stage, change: impl Fn(&mut TicketSettings)) {
     for i in 0..s.world.nodes.len() {
@@ -309,7 +309,7 @@ fn a_site_whose_plan_is_void_keeps_its_ticket_and_gives_no_proof() {
     let token = s.token(PARIS);
     let declare = |s: &mut Stage, is_void| {
         s.world.nodes[PARIS].edits.is_void = is_void;
-        s.world.tell_site_pump(PARIS, crate::fence_request::Message::Replanned);
+        s.world.tell_site_pump(PARIS, sitegate_simulator::fence_request::Message::Replanned);
         s.run(3 * SECOND);
     };
     declare(&mut s, true);

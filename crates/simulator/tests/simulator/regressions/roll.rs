@@ -9,7 +9,7 @@ use sitegate_sans_io::roll::{Roll, Unproven};
 use sitegate_types::roll::{Node, Report, Standing, StoredRoll, Tenure};
 use sitegate_types::{Name, Now, Span, Token};
 
-use crate::script::db;
+use sitegate_simulator::script::db;
 
 mod machine;
 mod world;

@@ -6,10 +6,12 @@ use sitegate_protocol::{
 };
 
 use super::with_ticket;
-use crate::clock::{MS, SECOND};
-use crate::node::Disk;
-use crate::plan::Plan;
-use crate::script::{LYON, PARIS, Stage, TIEBREAK, db, member};
+use sitegate_simulator::clock::{MS, SECOND};
+use sitegate_simulator::node::Disk;
+use sitegate_simulator::plan::Plan;
+use sitegate_simulator::script::{LYON, PARIS, TIEBREAK, db, member};
+
+use super::Stage;
 
 fn run_if_alone() -> Plan {
     with_ticket(|ticket| ticket.without_quorum = WithoutQuorum::RunIfAlone)

@@ -5,7 +5,7 @@ use sitegate_sans_io::site::SiteFault;
 
 use super::dependencies::{app, formation};
 use super::*;
-use crate::predictions::Trial;
+use sitegate_simulator::predictions::Trial;
 
 #[test]
 fn dry_runs_know_that_a_site_cannot_finish_its_fence() {

@@ -9,7 +9,7 @@ use sitegate_protocol::{
 };
 
 use super::*;
-use crate::node::Disk;
+use sitegate_simulator::node::Disk;
 
 #[test]
 fn recovery_continues_after_a_crash() {

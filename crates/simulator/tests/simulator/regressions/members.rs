@@ -5,7 +5,7 @@ use sitegate_protocol::{
 };
 
 use super::*;
-use crate::script::manual;
+use sitegate_simulator::script::manual;
 
 const FOURTH: usize = 3;
 const FIFTH: usize = 4;

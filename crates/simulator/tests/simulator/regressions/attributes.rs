@@ -159,7 +159,7 @@ fn only_the_newest_token_writes_and_it_stays_valid_until_the_next_lease() {
 
 #[test]
 fn tokens_of_a_manual_ticket_are_ordered_by_the_register() {
-    let mut s = Stage::bootstrapped_with(crate::script::manual());
+    let mut s = Stage::bootstrapped_with(sitegate_simulator::script::manual());
     let mut tokens = Vec::new();
     for (command, version) in [(Command::Grant(db(), id_of(PARIS)), 1), (Command::Move(db(), id_of(LYON)), 2)]
     {

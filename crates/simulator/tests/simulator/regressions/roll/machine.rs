@@ -7,9 +7,9 @@ use sitegate_sans_io::node::{Deputy, Local, NodeRequest};
 use sitegate_types::roll::{Node, Report};
 use sitegate_types::{Arming, Incarnation, Name, Now, Proof, Reason, Span, Token};
 
-use crate::clock::{Clocks, MS, Time};
-use crate::rng::Rng;
-use crate::script::db;
+use sitegate_simulator::clock::{Clocks, MS, Time};
+use sitegate_simulator::rng::Rng;
+use sitegate_simulator::script::db;
 
 const KILL_WITHIN: Time = 100 * MS;
 

@@ -111,7 +111,7 @@ fn a_fence_daemon_with_a_full_disk_fences_and_proves_nothing() {
     s.run(10 * SECOND);
     assert_eq!(s.holder(), Some(PARIS), "extending writes nothing");
     let token = s.token(PARIS).expect("it holds");
-    s.command(LYON, Command::Revoke(db()));
+    s.world.command(LYON, Command::Revoke(db()));
     s.wait_for(3 * SECOND, "nothing runs", |s| !runs(s));
     s.run(20 * SECOND);
     assert!(!receipted(&s, token) && s.ownership(LYON).held().is_some(), "there is no proof");

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use sitegate_protocol::{Body, Event, FenceEvent, LocalState, Note, Span};
 
-use crate::clock::{MS, SECOND};
-use crate::script::{LYON, PARIS, Stage, TIEBREAK, db, plan};
+use sitegate_simulator::clock::{MS, SECOND};
+use sitegate_simulator::script::{LYON, PARIS, TIEBREAK, db, plan};
+
+use super::Stage;
 
 impl Stage {
     /// Paris has just stopped renewing db.
@@ -36,10 +38,10 @@ fn the_heartbeat_after_a_drill_has_begun_does_not_delay_the_takeover() {
     s.run(50 * MS);
     s.drill(true);
     s.run(20 * MS);
-    let due = s.guard_over(TIEBREAK, &db());
+    let due = s.world.guard_over(TIEBREAK, &db());
     s.lose(|_, _, body| matches!(body, Body::Forgo { .. }));
     s.run(2 * SECOND);
-    assert!(s.guard_over(TIEBREAK, &db()).abs_diff(due) < 50 * MS);
+    assert!(s.world.guard_over(TIEBREAK, &db()).abs_diff(due) < 50 * MS);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use sitegate_protocol::{Body, Command, Identity};
 
 use super::*;
-use crate::node::Disk;
+use sitegate_simulator::node::Disk;
 
 /// Paris holds db. Tiebreak has lost its disk, and asks to be readmitted.
 fn tiebreak_knocks() -> Stage {

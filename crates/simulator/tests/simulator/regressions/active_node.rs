@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use sitegate_sans_io::active::{Chooser, Claim, Fitness, Node, Sight, Step, Store, Twin, Vacancy, successor};
 use sitegate_types::Boot;
 
-use crate::clock::{MS, SECOND, Time};
-use crate::rng::Rng;
+use sitegate_simulator::clock::{MS, SECOND, Time};
+use sitegate_simulator::rng::Rng;
 
 const TICK: Time = 100 * MS;
 /// How long other members report a daemon that has died.

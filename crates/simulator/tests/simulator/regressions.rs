@@ -47,18 +47,37 @@ use sitegate_protocol::{
 use sitegate_sans_io::fence::ClientId;
 use sitegate_types::Reason;
 
-use crate::checks::Shown;
-use crate::clock::{MS, SECOND, Time};
-use crate::fault::Slow;
-use crate::fence_request::{Asked, Request};
-use crate::node::Process;
-use crate::plan::{MemberPlan, Plan};
-use crate::script::{LYON, PARIS, Stage, TIEBREAK, db, member, plan, without_check};
+use sitegate_simulator::checks::Shown;
+use sitegate_simulator::clock::{MS, SECOND, Time};
+use sitegate_simulator::fault::Slow;
+use sitegate_simulator::fence_request::{Asked, Request};
+use sitegate_simulator::node::Process;
+use sitegate_simulator::plan::{MemberPlan, Plan};
+use sitegate_simulator::script::{LYON, PARIS, TIEBREAK, db, member, plan, without_check};
+use sitegate_simulator::world::World;
 
 /// A scene that handles more events than this is in an endless loop.
 const EVENTS_MAX: u64 = 100_000;
 
+/// A world without randomness, and the steps that scenes share.
+struct Stage {
+    world: World,
+}
+
 impl Stage {
+    fn of(plan: Plan) -> Self {
+        Self { world: World::staged(plan) }
+    }
+
+    fn run(&mut self, span: Time) {
+        self.world.run_cleanly(span);
+    }
+
+    fn grant(&mut self) {
+        self.world.command(PARIS, Command::Grant(db(), member(1)));
+        self.run(SECOND);
+    }
+
     /// Paris, lyon and tiebreak have bootstrapped. E is 5 s, A 2 s, a one-way trip 5 ms, a commit 1 ms.
     fn bootstrapped() -> Self {
         Self::bootstrapped_with(plan(vec![db()], 5 * MS, MS))

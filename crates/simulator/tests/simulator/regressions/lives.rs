@@ -3,7 +3,7 @@
 use sitegate_protocol::{Body, CheckState, Command, Duty, Identity, Lsn, Note};
 
 use super::*;
-use crate::node::Disk;
+use sitegate_simulator::node::Disk;
 
 #[test]
 fn a_promise_of_an_earlier_life_is_asked_for_again() {

@@ -7,7 +7,7 @@ use sitegate_protocol::{
 use sitegate_sans_io::site::SiteFault;
 
 use super::*;
-use crate::fence_request::Message;
+use sitegate_simulator::fence_request::Message;
 
 fn app() -> TicketName {
     TicketName::new("app").unwrap()
@@ -239,7 +239,7 @@ fn a_dead_service_is_handed_over_after_its_time() {
     s.grant();
     assert!(s.world.kill_service(PARIS));
     let took = s.wait_for(6 * SECOND, "paris gives it up", |s| s.state(PARIS) != LocalState::Held);
-    assert!(took >= crate::fenced::supervision::TERMS.failover_after.unwrap().as_nanos());
+    assert!(took >= sitegate_simulator::fenced::supervision::TERMS.failover_after.unwrap().as_nanos());
     s.wait_for(3 * SECOND, "lyon runs it", |s| s.runs_at(LYON));
 }
 

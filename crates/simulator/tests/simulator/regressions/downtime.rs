@@ -2,9 +2,11 @@
 
 use sitegate_protocol::{Command, CommandRefusal, Note, Reply, Span, StandbyMode, Takeover};
 
-use crate::clock::{MS, SECOND, Time};
-use crate::plan::Plan;
-use crate::script::{LYON, PARIS, Stage, TIEBREAK, db, member};
+use sitegate_simulator::clock::{MS, SECOND, Time};
+use sitegate_simulator::plan::Plan;
+use sitegate_simulator::script::{LYON, PARIS, TIEBREAK, db, member};
+
+use super::Stage;
 
 use super::with_ticket;
 
@@ -125,7 +127,7 @@ fn lease_missing_from_the_disk_is_guarded_in_full() {
     s.world.power_off(PARIS);
     s.world.boot(LYON);
     s.wait_for(11 * SECOND, "lyon votes", |s| s.votes(LYON));
-    assert!(s.guard_over(LYON, &db()) >= s.world.time + 7 * SECOND - MS);
+    assert!(s.world.guard_over(LYON, &db()) >= s.world.time + 7 * SECOND - MS);
 }
 
 #[test]

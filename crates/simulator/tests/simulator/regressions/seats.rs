@@ -3,7 +3,7 @@
 use sitegate_protocol::{Command, Duty};
 
 use super::*;
-use crate::node::Found;
+use sitegate_simulator::node::Found;
 
 /// The seat dies. A node whose disk predates the bootstrap takes over.
 fn move_seat(s: &mut Stage, i: usize, found: Found) {

@@ -7,9 +7,9 @@ use sitegate_types::roll::{Answer, Node, Report, StoredRoll, Tenure};
 use sitegate_types::{Boot, Drift, Now, Raw, Span, Token};
 
 use super::machine::Machine;
-use crate::clock::{Clock, Clocks, MS, SECOND, Time};
-use crate::rng::Rng;
-use crate::script::db;
+use sitegate_simulator::clock::{Clock, Clocks, MS, SECOND, Time};
+use sitegate_simulator::rng::Rng;
+use sitegate_simulator::script::db;
 
 const STEP: Time = 20 * MS;
 const FAULTS_UNTIL: Time = 40 * SECOND;

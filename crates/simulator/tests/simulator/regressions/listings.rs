@@ -14,13 +14,13 @@ fn listing_request_renews_the_listed_guards() {
     let beats = |body: &Body| matches!(body, Body::Heartbeat { .. });
     overhear(&mut s, PARIS, |_| false, beats);
     s.run(2 * SECOND);
-    let guarded = s.guard_over(TIEBREAK, &db());
+    let guarded = s.world.guard_over(TIEBREAK, &db());
     s.world.arrive(TIEBREAK, PARIS, s.frame_of(PARIS, TIEBREAK, ask(None)));
     s.run(20 * MS);
-    assert_eq!(s.guard_over(TIEBREAK, &db()), guarded, "nothing that may not be renewed is");
+    assert_eq!(s.world.guard_over(TIEBREAK, &db()), guarded, "nothing that may not be renewed is");
     s.world.arrive(TIEBREAK, PARIS, s.frame_of(PARIS, TIEBREAK, ask(Some(1))));
     s.run(20 * MS);
-    assert!(s.guard_over(TIEBREAK, &db()) >= guarded + 2 * SECOND);
+    assert!(s.world.guard_over(TIEBREAK, &db()) >= guarded + 2 * SECOND);
 }
 
 /// The site's disk is stalled. An ack with an unknown digest would normally make it request a listing.
