@@ -69,7 +69,7 @@ struct Drill<'a> {
     remote: Option<Vec<Address>>,
     token: u64,
     successor: String,
-    /// How long the holder runs on without a renewal.
+    /// How long the holder keeps running without a renewal.
     expire_ms: u64,
     /// The forecast of the failover, until the successor has the ticket.
     bound_ms: u64,

@@ -247,7 +247,7 @@ impl HostArgs {
         self.prepare(directory, new.ready()?, &others, role)
     }
 
-    /// With `--prepare`, prepares a new site's `hosts`, and has the other sites admit them. Returns `hosts`.
+    /// With `--prepare`, prepares a new site's `hosts`, and makes the other sites admit them. Returns `hosts`.
     fn prepare(
         &self,
         directory: &SetupDirectory,

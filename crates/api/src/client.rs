@@ -414,7 +414,7 @@ pub struct Call<'c, T> {
 }
 
 impl<T> Call<'_, T> {
-    /// The reply as the member sent it, including the fields that this release does not know.
+    /// The reply as the member sent it, including fields that this release does not know.
     pub async fn json(self) -> Result<Value, Error> {
         self.json.await
     }

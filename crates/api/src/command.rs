@@ -120,13 +120,13 @@ open_enum! {
         Pause = "pause",
         /// Enable the acquisition of a ticket.
         Resume = "resume",
-        /// Let a site take no tickets.
+        /// Put a site on standby, so that it takes no tickets.
         Standby = "standby",
-        /// Let a site take tickets again.
+        /// End a site's standby.
         Online = "online",
         /// Declare a site dead, so that takeovers need not wait.
         AttestDead = "attest-dead",
-        /// Take back a member that has lost its disk.
+        /// Readmit a member that has lost its disk.
         Readmit = "readmit",
         /// Set an attribute of a ticket at a site.
         SetAttribute = "set-attribute",
@@ -136,9 +136,9 @@ open_enum! {
         Forget = "forget",
         /// Part of `ticket hand-back`: end the lease, and reserve the ticket for the site that is asked.
         HandBack = "hand-back",
-        /// Part of `ticket adopt`: that site has stopped the service, so another may have it.
+        /// Part of `ticket adopt`: the site has stopped the service, so another site may run it.
         SuspendHandBack = "suspend-hand-back",
-        /// Part of `ticket adopt`: that site gates the service again.
+        /// Part of `ticket adopt`: the site gates the service again.
         EndHandBack = "end-hand-back",
     }
 }
@@ -164,7 +164,7 @@ pub enum Progress {
     TicketRefused {
         /// The ticket.
         ticket: String,
-        /// Why, for programs.
+        /// The reason, for programs.
         code: RefusalCode,
         /// The reason, for people.
         text: String,
@@ -209,7 +209,7 @@ pub enum Progress {
     },
     /// The command was not carried out. The last line.
     Refused {
-        /// Why, for programs.
+        /// The reason, for programs.
         code: RefusalCode,
         /// The reason, for people.
         text: String,
@@ -257,7 +257,7 @@ pub struct SiteVerdict {
     pub unchecked: usize,
     /// The longest fence plan of the tickets that the site holds; null if it holds none of them.
     pub fence_within_ms: Option<u64>,
-    /// When giving those tickets up would reset the site's host, as clauses.
+    /// The conditions under which giving those tickets up would reset the site's host, as clauses.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub resets: BTreeSet<String>,
     /// Whether the site would overlook a copy of one of those services that is started by hand.

@@ -41,7 +41,7 @@ pub const SYSTEM: &str = "pg-system";
 /// The attribute with the name of the recipe that runs a site's server.
 pub const RECIPE: &str = "replica-recipe";
 
-/// How the problem about diverged data that is kept ends. The server works in spite of that problem.
+/// The end of the problem text about kept diverged data. The server still works with that problem.
 pub const KEPT_ADVICE: &str = "you need, and delete it";
 
 /// Part of the problem of a server whose disk is full. At the primary, that problem is critical.
@@ -193,7 +193,7 @@ impl Server {
     ) -> Option<Self> {
         let names = Names::of(&attribute)?;
         let role = ServerRole::from(attribute(names.role)?);
-        // The mark is about the site's copy of the cluster, so it means nothing without that copy.
+        // The mark describes the site's copy of the cluster, so ignore it if the site has no copy.
         let has_no_copy = matches!(role, ServerRole::Foreign | ServerRole::Empty);
         let in_sync = |mark| match InSync::from(mark) {
             InSync::Yes | InSync::Forced if has_no_copy => InSync::No,
@@ -345,7 +345,7 @@ open_enum! {
         Reinit = "reinit",
         /// Restart the standby. A primary only checks that it could restart.
         Restart = "restart",
-        /// Have the server read its configuration files again.
+        /// Make the server read its configuration files again.
         Reload = "reload",
         /// At a primary: bring back the kept files that it lacks.
         Restore = "restore",

@@ -134,8 +134,8 @@ pub struct MemberStatus {
     /// Whether the member's votes count.
     #[serde(default)]
     pub membership: Vote,
-    /// Whether the member was heard within three heartbeats or two seconds, whichever is longer. Between
-    /// arbitrators, whether it is connected.
+    /// Whether a message from the member has arrived within three heartbeats or two seconds, whichever is longer.
+    /// Between arbitrators, whether it is connected.
     pub reachable: bool,
     /// The time since the member's last message; null if none has arrived since this process began, and for
     /// the answering member.

@@ -1,7 +1,7 @@
 //! Which problem follows from which, so that people read one headline for one incident.
 //!
-//! A problem of safety, such as a split brain or a failing fence, never counts as a consequence. In doubt, a problem stands
-//! alone: one that is wrongly folded away could be overlooked.
+//! A safety problem, such as a split brain or a failing fence, never counts as a consequence. When in doubt, a problem
+//! is listed separately, because one that is wrongly folded into another could be overlooked.
 
 use sitegate_api::ProblemId as Id;
 use sitegate_protocol::{Ballot, MemberId, Registers, TicketName};
@@ -9,7 +9,8 @@ use sitegate_protocol::{Ballot, MemberId, Registers, TicketName};
 use crate::facts::Facts;
 use crate::report::ReportedProblem;
 
-/// By how much a consequence may be noticed before its cause, in ms. This includes the difference of two members' clocks.
+/// How much earlier than its cause a consequence may be noticed, in ms. This includes the difference between two
+/// members' clocks.
 const NOTICED_EARLIER_MS: u64 = 10_000;
 /// How far apart the agents of one group may report the same fault, in ms.
 const SAME_FAULT_WITHIN_MS: u64 = 60_000;

@@ -16,7 +16,7 @@ use crate::symptom::{Folded, Symptom};
 
 /// The most databases in a status. Problems are found in all of them.
 const LISTED_MAX: usize = 100;
-/// How long after its promotion a primary may still be taking the former one's mark away, in ms.
+/// How long after its promotion a primary may need to mark the former primary as out of sync, in ms.
 const MARKED_WITHIN_MS: u64 = 2000;
 
 /// Adds the ticket's database, if it has one, and its agents' problems.
@@ -47,7 +47,7 @@ pub(crate) fn survey(
             Symptom::new(id.clone(), text).of_ticket(name).of_member(*site).common(Some(found.at.0))
         };
         if let Some(fault) = fault(attributes) {
-            // Such a primary runs on if no standby could take over, so no other problem tells of the outage.
+            // Such a primary keeps running if no standby could take over, so no other problem reports the outage.
             let is_holder = ticket.view.ownership.held().is_some_and(|it| it.site == *site);
             problems.add(|| {
                 symptom(&fault.value, fault).critical_if(is_holder && fault.value.contains(WRITES_FAIL))

@@ -84,7 +84,7 @@ impl Formation<'_> {
                 format!("{name} has been unreachable since {since}"),
             ),
         };
-        // After a blackout, nobody knows the presence. The tokens are shared too, and change with each failover.
+        // After a blackout, no member knows the presence. The tokens are also shared, and change with each failover.
         let facts = member.presence.or(self.survey.held.get(&member.id).map(|held| held.digest));
         Some(Symptom { since_ms: Some(since_ms), ..symptom.of_member(member.id).common(facts) })
     }

@@ -25,7 +25,7 @@ use crate::symptom::{Folded, Scope, Symptom, TicketSample};
 const FREE_GRACE: Duration = Duration::from_secs(5);
 /// How long a ticket that depends on others may be free. A move that takes longer is no better than a failover.
 const DEPENDENT_GRACE: Duration = Duration::from_secs(30);
-/// The same for a critical follower. With its stop and its start, its clients have then waited for about 15 s.
+/// How long a critical follower may be free. With its stop and its start, its clients have then waited for about 15 s.
 const CRITICAL_GRACE: Duration = Duration::from_secs(12);
 /// How long a granted ticket may be free if no site can start it. The service may have been down long before
 /// this member saw that.
@@ -33,7 +33,7 @@ const STRANDED_GRACE: Duration = Duration::from_secs(1);
 /// How long a ticket may lack a failover target: a site that restarts, or a new configuration, takes a
 /// moment.
 const TARGET_GRACE: Duration = Duration::from_secs(3);
-/// The same while a primary stops, and then becomes the standby.
+/// How long a ticket may lack a failover target while its primary stops and becomes the standby.
 const HAND_OVER_GRACE: Duration = Duration::from_secs(30);
 /// How long two claims may overlap: when a manual ticket moves, they reach a third member in any order.
 const TWICE_GRACE: Duration = Duration::from_secs(1);
@@ -287,7 +287,7 @@ impl Surveyor<'_> {
                 );
                 of_lease(ProblemId::TakeoverUnconfirmed, text, name, ticket).of_member(tenancy.site)
             }),
-            // The holder may run it alone, and `holder-unreachable` covers that.
+            // The holder may be running the ticket without a quorum, which `holder-unreachable` reports.
             Some(tenancy) if ticket.has_no_deadline() && !self.is_replaced(tenancy) => {}
             _ => found.not_running.add(|| {
                 let text = format!(
@@ -299,10 +299,10 @@ impl Surveyor<'_> {
                 let waiting = if needs.is_critical { CRITICAL_GRACE } else { DEPENDENT_GRACE };
                 let grace = match self.facts().settle(name) {
                     _ if has_expired || ticket.is_paused() => Duration::ZERO,
-                    // A replica that is stopping takes its standby's mark away until the last write has arrived.
+                    // A stopping primary marks its standby as out of sync until the last write has arrived.
                     Outcome::Nowhere(Obstacle::Waits(needed, _)) if self.is_held(&needed) => waiting,
                     Outcome::Nowhere(_) => STRANDED_GRACE,
-                    // It waits for other tickets to stop and start, which have problems of their own.
+                    // The ticket waits for other tickets to stop and start, and those raise their own problems.
                     _ if !needs.is_empty() => waiting,
                     _ => FREE_GRACE,
                 };

@@ -52,7 +52,7 @@ pub enum ClusterEvent {
     Granted(Name),
     /// All armed resources that the cluster does not manage now, each with the reason.
     Unmanaged(BTreeMap<Name, String>),
-    /// The start under this token is over, and nothing runs, for this reason.
+    /// The start under this token has ended without starting anything. The text is the reason.
     NothingStarted(Name, Token, String),
 }
 

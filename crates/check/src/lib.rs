@@ -1,8 +1,8 @@
 //! `sitegate check`: validates a configuration and works out its times, without asking any daemon.
 //!
-//! A file that cannot be loaded gives a [`ConfigError`] with all its faults. Otherwise a [`Checked`] has, for
-//! every ticket, the inequalities of `docs/dev/protocol.md` and the longest failover. Settings that break a
-//! promise are in [`Checked::problems`], and those that merely deserve a look in [`Checked::warnings`].
+//! A file that cannot be loaded gives a [`ConfigError`] with all its faults. Otherwise a [`Checked`] has, for every
+//! ticket, the inequalities of `docs/dev/protocol.md` and the longest failover. Settings that break a guarantee are in
+//! [`Checked::problems`], and questionable ones in [`Checked::warnings`].
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -250,7 +250,7 @@ impl<'a> Host<'a> {
     fn fencing(&self, ticket: &Name, terms: &Terms) -> Option<CheckedFencing> {
         let fence = self.fence?;
         let plan = &fence.resources.get(ticket)?.plan;
-        // As long as every plan has its turn at once, none waits for another.
+        // Plans wait for each other only if there are more of them than `concurrency`.
         let is_queued = fence.resources.len() > fence.concurrency.get();
         let planned = if is_queued { self.all_within } else { plan.within(fence.kill_within) };
         // The watchdog is petted until the longest plan should be over, unless this one stops the petting

@@ -58,8 +58,8 @@ pub struct Deadlines {
 }
 
 impl Status {
-    /// The longest that fencing `resource` takes. As long as every plan has its turn at once, none waits for
-    /// another.
+    /// The longest that fencing `resource` takes. Plans wait for each other only if there are more of them than
+    /// `concurrency`.
     #[must_use]
     pub fn worst_case(&self, resource: &ResourceStatus) -> std::time::Duration {
         let alone = self.resources.len() <= self.concurrency;

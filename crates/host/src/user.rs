@@ -96,7 +96,7 @@ impl User {
     /// Starts `command` with the user's ids, groups, `HOME`, `USER` and `LOGNAME`.
     ///
     /// # Errors
-    /// Those of [`Command::spawn`], and of changing the ids.
+    /// The errors of [`Command::spawn`], and of changing the ids.
     pub fn spawn(&self, command: &mut Command) -> io::Result<Child> {
         self.set_variables(command);
         if self.is_own() {
@@ -118,7 +118,7 @@ impl User {
     /// threads that is about to exec.
     ///
     /// # Errors
-    /// Those of changing the ids.
+    /// The ids cannot be changed.
     pub fn assume(&self, command: &mut Command) -> io::Result<()> {
         self.set_variables(command);
         if self.is_own() {

@@ -24,7 +24,7 @@ mod webhook;
 /// The pause after the first failed attempt. It doubles with each further one.
 const PAUSE_FIRST: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// After so many failed attempts, a receiver counts as failing, and a command is not run again for the event.
+/// After this many failed attempts, a receiver counts as failing, and a command is not run again for the event.
 const ATTEMPTS_QUIET: u32 = 3;
 /// An event that has waited longer than this, in ms, is dropped, since it would mislead the person on call.
 const AGE_MS_MAX: u64 = 3_600_000;
@@ -187,7 +187,8 @@ impl Slot {
 
     /// Tries until the event is delivered or given up.
     async fn deliver(self, shared: &Shared, event: &Event) {
-        // A receiver that refuses the news of its own recovery must not raise the problem again, for ever.
+        // If a receiver refuses the event about its own recovery, that must not raise the problem again in an endless
+        // loop.
         let is_about_itself =
             event.problem.as_ref().is_some_and(|problem| problem.id == ProblemId::NotificationsFail);
         let began = Instant::now();

@@ -90,7 +90,7 @@ pub struct SitePort {
     pub reload: SiteReload,
     /// The directory with the configuration.
     pub directory: PathBuf,
-    /// The way to the other members' APIs.
+    /// Creates clients of the other members' APIs.
     pub clients: PeerClients,
 }
 

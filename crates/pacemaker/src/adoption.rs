@@ -34,11 +34,11 @@ pub struct Description {
     pub nodes: BTreeMap<String, Option<String>>,
     /// The longest stop of a gated resource in seconds, and that resource.
     pub slowest_stop: Option<(u64, String)>,
-    /// The same for a start that exceeds the default timeout. No stop begins while it runs.
+    /// The longest start that exceeds the default timeout, in seconds, and its resource. No stop begins while it runs.
     pub slow_start: Option<(u64, String)>,
 }
 
-/// What the adoption of one ticket would do to this cluster.
+/// The effect that adopting one ticket would have on this cluster.
 #[derive(Debug, Default)]
 pub struct Findings {
     /// Whether the resources run here, or the ticket is granted here.
@@ -47,11 +47,11 @@ pub struct Findings {
     pub is_shielded: bool,
     /// How many nodes the cluster has.
     pub nodes: usize,
-    /// The changes, each to follow "will".
+    /// The changes, each worded to follow "will".
     pub steps: Vec<String>,
-    /// What would keep a failover from working.
+    /// The faults that would keep a failover from working.
     pub warnings: Vec<String>,
-    /// What the user has to correct first.
+    /// The faults that the user has to correct first.
     pub obstacles: Vec<String>,
 }
 

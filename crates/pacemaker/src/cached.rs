@@ -26,7 +26,7 @@ pub(crate) struct Readings {
 }
 
 impl Readings {
-    /// The view at `version`, or at the current one. That of a busy cluster is taken again.
+    /// The view at `version`, or at the current version. A view of a busy cluster is not cached.
     pub(crate) async fn view(&self, version: Option<Version>) -> Result<Arc<View>, ToolError> {
         self.view.get(&self.tools, version, |view| view.busy.is_none(), View::take(&self.tools)).await
     }

@@ -60,7 +60,7 @@ pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], context: CheckContext<'_
             return unsupported.into_iter().chain([format!("{UNCHECKED}: {why}")]).collect();
         }
     };
-    // Reversed, so that the first level of a resource is the one that stays.
+    // Reversed, so that the map keeps the first level of each resource.
     let limits: BTreeMap<&Name, Duration> =
         usages.iter().rev().filter_map(|usage| Some((usage.resource, usage.level_within?))).collect();
     let level_of = |resource: &Name| limits.get(resource).copied();
@@ -70,7 +70,7 @@ pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], context: CheckContext<'_
         BTreeSet::from_iter(usages.iter().filter(|it| it.settings.allow_empty).map(|it| it.resource));
     let of_one = |(resource, ticket): (&Name, &Name)| {
         let mut found = of_ticket(&cib, ticket);
-        // Still a warning, since a misspelt constraint looks the same, but none that forbids a start.
+        // Keep the warning, since a misspelt constraint looks the same, but do not let it forbid a start.
         for what in found.iter_mut().filter(|what| what.contains(UNGATED) && may_be_empty.contains(resource))
         {
             *what = format!(

@@ -232,7 +232,7 @@ impl Marks {
     /// Writes the note when the CIB has first been read.
     pub(crate) async fn note_first_run(self, mut versions: Receiver<Option<Version>>) {
         if versions.wait_for(Option::is_some).await.is_ok() {
-            // After a failure, Pacemaker's directory is left.
+            // If the write fails, Pacemaker's own directory still shows that it has run.
             drop(off_loop("pacemaker", move || std::fs::write(&self.has_run[0], b"")).await);
         }
     }

@@ -15,7 +15,7 @@ use crate::view::{Resource, View};
 /// The name of the fact about the constraints. No resource can have it as its id.
 const CONSTRAINTS: &str = "ticket constraints";
 
-/// What the ticket gates, and at a standby what runs.
+/// The resources that the ticket gates, and at a standby those that run.
 pub(crate) fn constraints(view: &View, ticket: &Name) -> (String, Fact) {
     let gates = view.cib.gated_by(ticket);
     let role = |is_promoted| if is_promoted { Role::Promoted } else { Role::Started };

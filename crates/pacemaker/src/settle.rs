@@ -23,7 +23,7 @@ pub(crate) struct Settling {
     /// The exclusive resources that still had their state. The controller reads the CIB's changes in order, so it has
     /// aborted before it learns of their stop, for which any start would wait.
     seen: BTreeSet<String>,
-    /// Since when only the lack of a record has kept the proof from holding.
+    /// Since when the proof has lacked only the record.
     proven_since: Option<Instant>,
 }
 

@@ -68,7 +68,7 @@ impl Simulation {
         disturbed.map(|(id, _)| id.as_str())
     }
 
-    /// Whether any instance of a primitive `is` so.
+    /// Whether any instance of a primitive satisfies the predicate `is`.
     pub(crate) fn any(&self, id: &str, is: fn(&Resource) -> bool) -> bool {
         self.instances.get(id).is_some_and(|all| all.iter().any(is))
     }

@@ -151,7 +151,7 @@ impl Watcher {
         let mut over = u64::MAX;
         strays.iter().for_each(|stray| (self.notify)(ClusterEvent::Granted(stray.resource.clone())));
         if !self.is_seat && !strays.is_empty() {
-            // While the seat is alive, it deals with stray grants itself.
+            // While the seat is alive, it revokes stray grants itself.
             let cib = self.tools.cib().await?;
             let now = unix_ms() / 1000;
             let state = |stray: &Stray| &states[stray.change.ticket.as_str()];
@@ -190,8 +190,8 @@ impl Watcher {
         Ok(held.iter().map(|(.., expires)| *expires).min().unwrap_or(u64::MAX))
     }
 
-    /// Those of the `forgotten` grants that the seat writes again, because their resources have started. A deputy cannot
-    /// tell, but it keeps their deadlines.
+    /// The `forgotten` grants that the seat writes again, because their resources have started. A deputy cannot know
+    /// whether they have started, but it keeps their deadlines.
     async fn restorable(&self, forgotten: &[(Name, Name, Token)]) -> Vec<(Name, Name, Token)> {
         if forgotten.is_empty() || !self.is_seat {
             return forgotten.to_vec();

@@ -109,7 +109,7 @@ pub(crate) async fn stop_standbys(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Has every server of this host read its configuration files again.
+/// Makes every server of this host read its configuration files again.
 pub(crate) async fn reload_servers(directory: &Path) -> Result<()> {
     let databases = Loaded::<Database>::read(directory).await.servers;
     for database in databases {
@@ -117,7 +117,7 @@ pub(crate) async fn reload_servers(directory: &Path) -> Result<()> {
         match reload(&server).await {
             // A failure would keep the unit from reloading the agent.
             Err(Error::Blocked(why)) => sitegate_host::errln!("warning: {why}"),
-            // A reload may be the cure for a server that gives no session.
+            // A reload may repair a server that refuses sessions.
             done => done.or_else(|_| server.reload())?,
         }
     }
@@ -143,7 +143,7 @@ impl Duty<'_> {
     async fn deal_with(&mut self, request: Request, server: &Server) -> Option<Result<()>> {
         let refuse = |why: &str| Some(Err(Error::Blocked(why.to_owned())));
         match (request, self) {
-            // Each pass from now on sees the flag.
+            // The next pass reads the flag.
             (Request::Maintenance | Request::Resume, _) => Some(Ok(())),
             (Request::Restart, Self::Primary(_)) => {
                 Some(startup::test(server, server.connect().await.ok().as_ref(), "request").await)

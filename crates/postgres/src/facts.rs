@@ -61,7 +61,7 @@ struct Answer {
     settings: BTreeMap<String, String>,
     custom: BTreeMap<String, String>,
     hba: Vec<String>,
-    /// Apart from `hba`, which has to equal that of 0.5.0.
+    /// Kept separate from `hba`, whose contents must stay as in 0.5.0.
     hba_options: Vec<String>,
     ident: Vec<String>,
     library_directory: PathBuf,
@@ -70,7 +70,7 @@ struct Answer {
     databases: Vec<String>,
 }
 
-/// A server that gives no session has its own problem, and no facts.
+/// A server that refuses sessions raises its own problem, and reports no facts.
 pub(crate) async fn of(data_dir: &Path) -> Result<Facts> {
     let Ok(server) = Server::published(data_dir) else { return Ok(Fact::unanswered()) };
     let Ok(session) = server.connect().await else { return Ok(Fact::unanswered()) };
@@ -127,8 +127,8 @@ fn stem(library: &str) -> String {
     library.trim_end_matches(".so").to_owned()
 }
 
-/// Whether a shell command names a full path that does not exist. Of one with a placeholder, and of one that the output
-/// is redirected to, the directory counts.
+/// Whether a shell command names an absolute path that does not exist. For a path with a placeholder, or the target of
+/// a redirection, only the directory has to exist.
 fn lacks_path(command: &str) -> bool {
     let lacks = |(index, part): (usize, &str)| {
         let words = part.split([' ', '"', '\'', ';']).filter(|word| !word.is_empty()).enumerate();

@@ -191,7 +191,8 @@ impl Installation {
         plain(blocking(async || self.layout.setting(&self.owner, name).await))
     }
 
-    /// What [`setting`](Self::setting) would return with this `value`; `None` if the server could not start with it.
+    /// The result that [`setting`](Self::setting) would have with this `value`; `None` if the server could not start
+    /// with it.
     #[must_use]
     pub fn setting_with(&self, name: &str, value: &str) -> Option<String> {
         if name.ends_with("_libraries") || name.ends_with("_library") {
@@ -204,7 +205,7 @@ impl Installation {
                 .all(|name| directory.as_ref().is_some_and(|it| it.join(format!("{name}.so")).exists()))
                 .then_some(())?;
         }
-        // A command line is public, and any text will do for these.
+        // Skip the test: a command line is public, and these settings accept any text.
         if name.ends_with("_command") || name.contains('.') {
             return Some(value.to_owned());
         }
@@ -304,7 +305,7 @@ impl Installation {
     /// The standbys for which the user's own files make commits wait, whatever the agent has set.
     #[must_use]
     pub fn own_synchronous_standbys(&self) -> Option<String> {
-        // The server finds no postgresql.auto.conf there.
+        // With this data directory, the server reads no postgresql.auto.conf.
         let mut command = self.layout.postgres(&self.owner);
         command.args(["--data-directory=/nonexistent", "-C", OF_AGENT[0]]);
         let printed = blocking(async || self.owner.output("postgres", command, WITHIN).await).ok()?;
@@ -399,7 +400,7 @@ impl Installation {
         plain(blocking(async || State::of(self.data_dir()).fence().await.map(drop)))
     }
 
-    /// Has the server read its files again, if it runs.
+    /// Makes the server read its files again, if it runs.
     ///
     /// # Errors
     /// It cannot be signalled.

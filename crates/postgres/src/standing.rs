@@ -18,8 +18,8 @@ use crate::wal::Lsn;
 
 /// How long the other site may take to answer, and the local replay may stand still.
 const WITHIN: Duration = Duration::from_secs(3);
-/// The file with a position up to which this server, as a primary, may have acknowledged commits. It is missing at a
-/// standby, all of whose WAL was acknowledged, for all that it knows.
+/// The file with the position up to which this server may have acknowledged commits as a primary. A standby has no such
+/// file, and assumes that all of its WAL was acknowledged.
 const ACKNOWLEDGED: &str = "acknowledged";
 
 /// How the standby at the other site relates to the local server, which is in recovery after it was primary.
@@ -47,7 +47,8 @@ pub(crate) async fn of_peer(server: &Server, session: &Session) -> Result<Standi
 }
 
 fn judge(own: &Lineage, peer: &Follower) -> Standing {
-    // What a standby cannot replay beyond the last record here is the beginning of a record that was never finished.
+    // If a standby has WAL beyond the last record here and cannot replay it, that WAL is the beginning of an unfinished
+    // record.
     let end = if peer.replayed == own.end { own.end } else { peer.received };
     if (peer.timeline, end) > (own.timeline, own.end) {
         Standing::Ahead
@@ -73,7 +74,7 @@ pub(crate) fn begin_standby(state: &State) -> Result<()> {
     state.remove_durable(ACKNOWLEDGED)
 }
 
-/// Has the data kept before a rewind to `fork`, if commits beyond it may have been acknowledged.
+/// Marks the data to be kept before a rewind to `fork`, if commits beyond it may have been acknowledged.
 pub(crate) fn guard_beyond(state: &State, fork: Lsn) -> Result<()> {
     if acknowledged(state).is_some_and(|position| position <= fork) {
         return Ok(());

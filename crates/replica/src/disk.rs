@@ -95,7 +95,7 @@ impl Disks {
         let work = move || {
             let mut probed = Vec::new();
             for directory in directories {
-                // Without the note, the hooks only learn nothing.
+                // If the note cannot be written, the hooks merely miss this probe.
                 let _ = probe(directory, &note, &mut probed);
             }
             let _ = files::remove(&note);

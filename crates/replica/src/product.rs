@@ -1,4 +1,4 @@
-//! What the engine needs of a replicated product: PostgreSQL, or a recipe.
+//! The interface between the engine and a replicated product: PostgreSQL, or a recipe.
 
 use std::fmt::Display;
 use std::path::PathBuf;

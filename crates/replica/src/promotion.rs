@@ -1,4 +1,4 @@
-//! The claim that makes a site the only one in sync, and the way back after a promotion that has failed.
+//! The claim that makes a site the only one in sync, and its undo after a failed promotion.
 //!
 //! While the server's fingerprint is as it was before the promotion, nothing was committed here. So the other
 //! site still has every commit, and gets its `yes` back.
@@ -158,13 +158,13 @@ async fn alone(marks: &Marks<impl Store>, token: u64) -> Option<Known> {
     (known.own == Some(InSync::Yes) && !may_take_over(known.peer.as_ref())).then_some(known)
 }
 
-/// Closes the way back.
+/// Completes the promotion, which can no longer be undone.
 pub fn finish(marks: &Marks<impl Store>) -> Result<(), Error> {
     marks.store.set_note(Note::WayBack, None)
 }
 
-/// Gives the other site its mark back before the start fails with `error`. The site then finds a successor, and
-/// does not try again itself.
+/// Restores the other site's mark before the start fails with `error`. This site then looks for a successor instead of
+/// trying again.
 pub async fn retreat<P: Product>(product: &P, marks: &Marks<impl Store>, error: P::Error) -> P::Error {
     let give_back = async {
         // A server that does not answer may have a fingerprint again once it is restarted.
@@ -191,7 +191,7 @@ pub fn is_unfinished(marks: &Marks<impl Store>) -> bool {
     marks.store.note(Note::WayBack).is_some()
 }
 
-/// The agent's attempt at the way back. Call it with the lock, while the gate is closed. A failure must not keep
+/// The agent's attempt to undo the promotion. Call it with the lock, while the gate is closed. A failure must not keep
 /// the standby from starting, so it is only logged.
 pub async fn resume_retreat(product: &impl Product, marks: &Marks<impl Store>) {
     let peer = &marks.peer;

@@ -248,11 +248,11 @@ pub async fn goodbye(marks: &Marks) {
         marks.report(READABLE, None).await?;
         marks.report(marks.names.problem, Some(problem)).await
     };
-    // The agent stops also without a quorum.
+    // The agent must be able to stop without a quorum.
     let _ = timeout(GOODBYE_WITHIN, reports).await;
 }
 
-/// The pass with the one problem to show, whose own has `lasted` so long.
+/// Chooses the one problem to report. `lasted` is the age of the pass's own problem.
 fn assess(pass: Pass, lasted: Duration, review: Review, around: Surroundings) -> Pass {
     let is_lasting = lasted > PROBLEM_GRACE || pass.role == ServerRole::Foreign;
     let is_unready = (around.grave.is_some() && pass.role != ServerRole::Primary)

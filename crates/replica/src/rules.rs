@@ -49,7 +49,7 @@ pub fn is_return(token: u64, peer: &Versioned) -> bool {
     peer.mark == Some(InSync::Yes) && peer.token.map(holder) == Some(holder(token))
 }
 
-/// What a holder that returns does about its standby.
+/// The action of a returning holder towards its standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Return {
     /// Store `no` for this site, so that the standby takes over.
@@ -60,7 +60,8 @@ pub enum Return {
     Alone,
 }
 
-/// Decides a return. Without a reboot, only an operator can have set the data back, and then wants it served.
+/// Decides what a returning holder does. Without a reboot, only an operator can have rolled the data back, so that data
+/// is served.
 #[must_use]
 pub fn on_return(standby: Standing, has_rebooted: bool) -> Return {
     match standby {

@@ -127,14 +127,14 @@ pub struct Attributes {
     proven_no: PathBuf,
     way_back: PathBuf,
     claim: PathBuf,
-    /// The two files of [`crate::replaced`], and what the second one is to say.
+    /// The two files of [`crate::replaced`], and whether the second should exist.
     pub(crate) promoted: PathBuf,
     pub(crate) replaced: PathBuf,
     pub(crate) is_replaced: Cell<bool>,
 }
 
 impl Attributes {
-    /// No reboot survives the directory `runtime`, and every one the directory `durable`.
+    /// The directory `runtime` is emptied by a reboot, and the directory `durable` is not.
     pub(crate) fn new(pair: &Pair, names: &'static Names, runtime: &Path, durable: &Path) -> Self {
         let replaced = durable.join("replaced");
         Self {

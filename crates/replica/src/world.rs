@@ -159,7 +159,7 @@ impl World {
                 (0..2).any(|site| self.could_serve[site] && self.is_up(site) && self.hosts[site].has_data);
             return if is_owed { Err("a site that could serve is alive, and nothing runs") } else { Ok(()) };
         };
-        // A disk that forgets takes from the standby what its mark has promised.
+        // A disk that loses writes breaks the guarantee of the standby's mark.
         let missing = self.acknowledged.iter().filter(|write| !primary.data.contains(write)).count() as u64;
         let allowed = self.max_lag.map_or(0, |limit| 2 * (limit + 1));
         if missing > allowed && !self.has_damaged_data {

@@ -6,7 +6,7 @@
 use sitegate_mutant::planted;
 use sitegate_protocol::{Boot, Span};
 
-/// How long a node with a stale store lets one with a newer store go first.
+/// How long a node with a stale store waits, so that a node with a newer store can go first.
 const STALE_WAITS: Span = Span::from_secs(3);
 /// How long other members may still report a daemon that has just handed its store over.
 const HEARD_AFTER_HAND_OVER: Span = Span::from_secs(5);
@@ -14,9 +14,10 @@ const HEARD_AFTER_HAND_OVER: Span = Span::from_secs(5);
 const START_PAUSE: Span = Span::from_secs(6);
 /// The pause after a hand-over that has left the role here. Each attempt interrupts the renewals.
 const OFFER_PAUSE: Span = Span::from_secs(30);
-/// How long another node's claim counts. Its deputy may have been stopped. Each rank waits so much longer again.
+/// How long another node's claim is valid, since its deputy may have been stopped. Each further rank waits this much
+/// longer.
 const CLAIM_COUNTS: Span = Span::from_secs(8);
-/// How long a daemon that does not work stays beside another, whose deputy should have stopped that one.
+/// How long a daemon that does not work keeps running beside a second one, which its own deputy should have stopped.
 const TWINS_LAST: Span = Span::from_secs(10);
 
 /// One node's part in the choice.
@@ -104,7 +105,7 @@ pub struct Vacancy {
     pub can_recover: bool,
 }
 
-/// What is known of a node's store.
+/// The state of a node's store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Store {
     /// It has every commit, so the member votes at once.
@@ -119,7 +120,7 @@ pub enum Store {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Claim(pub u32);
 
-/// What a node does next.
+/// A node's next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Nothing: the role is where it should be.

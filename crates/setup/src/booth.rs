@@ -1,6 +1,7 @@
 //! `sitegate import booth --adopt`: replaces a running booth (docs/from-booth.md).
 //!
-//! Booth's grants stay in the CIB when its daemons stop. So it stops first, and the adoption then finds each ticket where it was.
+//! Booth's grants stay in the CIB when its daemons stop. So booth is stopped first, and the adoption then finds each
+//! ticket where it was.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -130,7 +131,7 @@ struct Booth<'a> {
     /// The name of booth's configuration.
     instance: String,
     port: u16,
-    /// What the survey has found at each host.
+    /// The survey's results for each host.
     found: RefCell<Vec<Found>>,
 }
 

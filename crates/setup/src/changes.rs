@@ -1,5 +1,5 @@
-//! What a set-up command changes at a host: the plan of its steps, the record from which they are undone, and the
-//! files and ssh access that most steps are about.
+//! A set-up command's changes to a host: the plan of its steps, the record from which they are undone, and the files
+//! and ssh access that most steps change.
 
 pub(crate) mod block;
 pub(crate) mod change;

@@ -127,7 +127,7 @@ impl Cluster {
     }
 }
 
-/// The possible addresses of `node`, the most like the `known` address of another node first.
+/// The possible addresses of `node`. Those that resemble the `known` address of another node come first.
 fn candidates(known: &Address, node: &str, ring: Option<&str>) -> impl Iterator<Item = Address> {
     let names = match &known.host {
         HostName::Ip(_) => [ring.map(str::to_owned), Some(node.to_owned()), None],

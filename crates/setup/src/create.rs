@@ -38,7 +38,7 @@ const TICKETS_SHOWN_MAX: usize = 10;
 /// The default port with `--observe`, since booth uses sitegate's usual one.
 const PORT_BESIDE_BOOTH: u16 = 9930;
 
-/// What `--adopt` has left for the caller to watch.
+/// The work that continues after `--adopt`, for the caller to watch.
 #[derive(Debug)]
 pub struct Adopted {
     /// The formation's directory.

@@ -1,4 +1,4 @@
-//! The way to this host's member, which may run on another node of its site.
+//! Connects to this host's member, which may run on another node of its site.
 
 use std::io;
 use std::path::{Path, PathBuf};

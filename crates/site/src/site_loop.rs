@@ -193,7 +193,7 @@ impl SiteLoop {
         if let Err(left) = self.launchers.own.kill_left_over().await {
             warn!(%left, "hooks from before the restart are still running");
         }
-        // Before the fence daemon is asked, so that no void receipt is acted on.
+        // Check the files before querying the fence daemon, so that no invalid receipt is acted on.
         self.errors = self.find_errors().await;
         self.log_findings_of_start();
         self.findings_changed();
@@ -299,7 +299,7 @@ impl SiteLoop {
             Ok(()) = self.differences.changed() => self.findings_changed(),
             () = self.unmanaged.due() => self.findings_changed(),
             () = self.nodes.deputies.plans_changed() => {
-                // Without a link the plans are compared at the next one.
+                // Without a link, the plans are compared at the next connection.
                 if let Some(link) = &self.link {
                     self.compare(link, Duration::ZERO, oneshot::channel().0);
                 }

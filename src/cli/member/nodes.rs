@@ -18,7 +18,7 @@ use crate::cli::command::{self, WaitArgs, too_old};
 
 pub(super) struct Change<'a> {
     pub(super) site: &'a MemberName,
-    /// The address that goes, and those that come.
+    /// The address to remove, and the addresses to add.
     pub(super) old: Option<&'a Address>,
     pub(super) new: &'a [Address],
     pub(super) reason: Option<String>,
@@ -104,7 +104,7 @@ impl Change<'_> {
         wait.print(&result)
     }
 
-    /// The site's addresses after the change. A repeated command finds them so already.
+    /// The site's addresses after the change. For a repeated command, they equal the present ones.
     fn addresses(&self, present: &[Address]) -> Result<Vec<Address>, Failure> {
         let stays = |it: &&Address| self.old.is_none_or(|old| old.host != it.host) || self.new.contains(it);
         let mut addresses = Vec::from_iter(present.iter().filter(stays).cloned());

@@ -128,11 +128,11 @@ async fn hand_over(host: &Host, until: Instant) -> Result<(), Failure> {
         } else {
             stopped_at = None;
             match answer {
-                // Pacemaker has to stay for as long as it may run something.
+                // Pacemaker has to keep running while it may run a gated resource.
                 Ok(()) if Node::of(&host.fenced).is_some() => {
                     host.refuse_to_wait_for(in_maintenance, &armed).await?;
                 }
-                // The site would try that stop for ever to spare this host a reset (docs/resets.md).
+                // The site would retry that stop indefinitely to avoid a reset of this host (docs/resets.md).
                 Ok(()) => {
                     host.refuse_to_wait_for((&ProblemId::StopFails, "a stop keeps failing"), &armed).await?;
                 }

@@ -1,4 +1,4 @@
-//! `sitegate site take` and `give`: have the deputies or Pacemaker move the seat, and wait for it.
+//! `sitegate site take` and `give`: ask the deputies or Pacemaker to move the seat, and wait for the move.
 
 use std::time::Duration;
 
@@ -85,7 +85,7 @@ async fn to(node: Option<&str>, args: &SeatArgs) -> Result<(), Failure> {
     ))
 }
 
-/// Has the deputies move the seat to `node`, or to any node that stays in the cluster. Returns that node.
+/// Makes the deputies move the seat to `node`, or to any node that stays in the cluster. Returns that node.
 async fn name_successor(client: &Client, node: Option<&str>) -> Result<String, Failure> {
     let wanted = Successor { node: node.map(str::to_owned), fitter_than: Fitness::NoCluster as u8 };
     let named = match client.name_successor(&wanted).await {

@@ -363,7 +363,7 @@ impl Check<'_> {
             self.diagnostics.add(Diagnostic::of_file(self.source.file(), cause).hint(hint));
         }
         let announcements = starts.iter().filter(|hook| hook.is_announcement()).cloned().collect();
-        // A start does not wait for an announcement that nothing follows.
+        // A start does not wait for announcements at the end of its hooks.
         while starts.pop_if(|hook| hook.is_announcement()).is_some() {}
         let join = raw.join.map(|join| self.join(join));
         // Boxed, since thousands of resources may have none.

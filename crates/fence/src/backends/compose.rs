@@ -135,7 +135,7 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
         }),
     };
     let (line, code) = done.unwrap_or_else(|error| {
-        // A fence has removed the pass, so a Docker that returns starts nothing.
+        // A fence has removed the pass, so Docker starts nothing when it is restarted.
         let code = match verb {
             Verb::Status | Verb::Monitor => NOT_RUNNING,
             Verb::Stop | Verb::Fence => 0,

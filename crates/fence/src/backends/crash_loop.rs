@@ -1,12 +1,12 @@
 //! Tells a crash loop from a service that has recovered (docs/standby.md, "Crash loops").
 
-/// So many failures in a row are a loop.
+/// This many consecutive failures count as a loop.
 pub(super) const CRASHES: usize = 3;
 /// Failures that are further apart are separate incidents.
 const GAP_MAX_MS: u64 = 120_000;
-/// Whether a service that has run for so long is in a loop need not be asked.
+/// A service that has run for this long is not checked for a loop.
 pub(super) const SETTLED_AFTER_MS: u64 = GAP_MAX_MS * 3 / 2;
-/// How old the first end of a loop can be.
+/// The greatest age of a loop's first failure.
 pub(super) const HISTORY_S: u64 = (2 * GAP_MAX_MS + SETTLED_AFTER_MS) / 1000;
 
 /// The end of one run of a service.

@@ -300,7 +300,7 @@ impl Core {
                     levels.get(level).is_some_and(|it: &Level| it.driver.descriptor().restarts_machine())
                 };
                 let mut within = levels[level].within;
-                // In a cluster, the site outlives this host.
+                // In a cluster, the site keeps running after a reset of this host.
                 if resets(level + 1) && !has_restarted && !config.roster.is_shared() {
                     let extra = self.pump.precedes_reset(leases::now(), &resource, run, span(within));
                     // The deadman cancels the level earlier, unless the lease is renewed.

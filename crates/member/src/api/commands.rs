@@ -80,7 +80,7 @@ pub(super) async fn give(
     if api.revokes_one_lease(&asked) {
         asked.site = None;
     }
-    // A workstation reaches any member, so `other` cannot depend on which.
+    // A workstation may reach any member, so the meaning of `other` must not depend on the member.
     if matches!(who, Who::Certificate(_))
         && let Some(site) = other::target_of_move(&api, &asked).await?
     {

@@ -90,7 +90,7 @@ impl Api {
             .flat_map(|facts| named.iter().flat_map(move |name| facts.awaited_followers(name, names.me())));
         let all: BTreeSet<&TicketName> = followers.chain(named.iter().copied()).collect();
         starts.followers = all.difference(&named).take(FOLLOWERS_MAX).map(ToString::to_string).collect();
-        // The outlook trails the findings.
+        // The outlook is updated later than the findings, so read the findings.
         let down = sitegate_assess::OwnServices::of(&self.shared.site().findings, BTreeSet::new()).down;
         for (name, ticket) in all.into_iter().filter_map(|name| Some((name, snapshot.tickets.get(name)?))) {
             // The result of a start is recorded before its end, so it is read after the end.

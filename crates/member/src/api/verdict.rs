@@ -101,9 +101,9 @@ pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVer
         }
         let has_check = settings.local.get(name).is_some_and(|local| local.check.is_some());
         let is_final = |why: &TicketRefusal| match why {
-            // A grant or a move ends the rest that follows a failed health check.
+            // A grant or a move ends the back-off that follows a failed health check.
             TicketRefusal::Resting => false,
-            // The caller tests `never` itself, perhaps by a new configuration.
+            // The caller tests `never` itself, possibly against a new configuration.
             TicketRefusal::NotConfigured => !settings.local.contains_key(name),
             _ => true,
         };

@@ -11,11 +11,11 @@ use super::time;
 
 /// How long a critical incident waits for its cause to be found, in ms.
 const CRITICAL_AFTER_MS: u64 = 1000;
-/// The same for a warning. One that ends sooner is not announced.
+/// How long a warning waits for its cause to be found, in ms. A warning that ends sooner is not announced.
 const WARNING_AFTER_MS: u64 = 10_000;
 /// How long an incident outlasts its last problem, in ms: a recovery passes through several.
 const LINGER_MS: u64 = 10_000;
-/// After it has been better for so long, in ms, an incident is announced again if it gets worse.
+/// An incident that has been less severe for this long, in ms, is announced again if it gets worse.
 const CALM_AFTER_MS: u64 = 30_000;
 /// How long problems count as the aftermath of a cause that has ended, in ms. Then they are incidents of their own.
 const AFTERMATH_MS: u64 = 300_000;
@@ -38,12 +38,12 @@ struct Alarm {
     tickets: BTreeSet<String>,
     announced: Option<Announced>,
     began_ms: u64,
-    /// When it last had its cause, and when it last had any problem.
+    /// When the incident last had its cause, and when it last had any problem.
     cause_seen_ms: u64,
     seen_ms: u64,
-    /// Since when it has been critical without an announcement of that.
+    /// Since when the incident has been critical without that being announced.
     critical_since_ms: Option<u64>,
-    /// Since when it has cost the last failover target without an announcement of that.
+    /// Since when the incident has left no failover target without that being announced.
     #[serde(default)]
     unprotected_since_ms: Option<u64>,
     /// Whether its cause was last seen before the member that reports it went away.
@@ -53,7 +53,7 @@ struct Alarm {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Announced {
-    /// The end of all its events' ids.
+    /// The suffix of the ids of the incident's events.
     key: String,
     /// The id of the last event; empty if only other members have sent one.
     id: String,
@@ -72,7 +72,7 @@ impl Alarms {
         self.0.is_empty()
     }
 
-    /// The id of the announcement that has told people of the current outage.
+    /// The id of the announcement of the current outage.
     pub(crate) fn outage(&self) -> Option<&String> {
         self.0
             .iter()
@@ -81,8 +81,8 @@ impl Alarms {
             .map(|it| &it.id)
     }
 
-    /// Opens the incident of a restart of this member, `me`, without a message. The other members have announced it, and
-    /// with another id if they have missed the member meanwhile.
+    /// Opens an incident for a restart of this member, `me`, without sending a message. The other members have
+    /// announced the restart, under another id if the member was unreachable meanwhile.
     pub(crate) fn note_own_restart(&mut self, problems: &[Problem], me: &str, now_ms: u64) {
         let own = problems
             .iter()
@@ -212,7 +212,7 @@ impl Alarm {
         if is_witness_absent || self.has_outage(problems) {
             self.seen_ms = now_ms;
         }
-        // A site that has restarted needs minutes to name a difference again.
+        // A site that has restarted needs minutes to report a difference again.
         let awaits_comparison = self.is_unobserved && *id == ProblemId::SitesDiffer;
         self.announced.is_some() && (awaits_comparison || now_ms.saturating_sub(self.seen_ms) < LINGER_MS)
     }
@@ -267,7 +267,7 @@ impl Alarm {
             (None, None) => (self.began_ms, WARNING_AFTER_MS),
             (None, Some(_)) => (self.unprotected_since_ms?, WARNING_AFTER_MS),
         };
-        // The difference, so that a clock that is set back delays nothing.
+        // Use the absolute difference, so that setting the clock back delays nothing.
         let is_due = now_ms.abs_diff(since_ms) >= wait_ms;
         if is_due || self.announced.is_none() {
             (self.cause, self.cause_seen_ms) = (first.problem.clone(), now_ms);
@@ -291,7 +291,7 @@ impl Alarm {
         } else {
             format!("{severity}:incident:{first}:{own}")
         };
-        // Receivers drop an id that they know.
+        // Receivers drop an event whose id they have already seen.
         if !ids.insert(id.clone())
             && let Some(worst) = worst
         {
@@ -311,7 +311,7 @@ impl Alarm {
         });
         let unprotected =
             worst.filter(|it| critical_ms.is_none() && it.id != self.cause.id).map(Problem::headline);
-        // The impact is that of all problems, so it would mislead beside a mere warning.
+        // The impact covers all problems, so it would mislead beside a mere warning.
         let Impact { outage, loss, next } =
             impact.filter(|_| critical_ms.is_some()).cloned().unwrap_or_default();
         let clauses = [
@@ -361,7 +361,8 @@ pub(crate) fn during_recovery(problems: &[Problem], now_ms: u64) -> Vec<Problem>
     problems
 }
 
-/// Whether people still know of a state that was last seen at `seen_ms` after its announcement, and now `holds` or not.
+/// Whether the announcement of a state is still current. The state was last seen at `seen_ms`, and `holds` is whether
+/// it holds now.
 fn is_still_known(seen_ms: &mut Option<u64>, holds: bool, now_ms: u64) -> bool {
     seen_ms.take_if(|at| !holds && now_ms.saturating_sub(*at) >= CALM_AFTER_MS);
     *seen_ms = seen_ms.map(|at| if holds { now_ms } else { at });

@@ -118,7 +118,8 @@ fn event(event: Event, ticket: &str, transfer: Transfer) -> Event {
     Event { ticket: Some(ticket.to_owned()), member, transfer: Some(transfer), ..event }
 }
 
-/// How long the holder of `previous` took to stop. If it has not seen its stop begin, the request counts.
+/// How long the holder of `previous` took to stop. If the holder has no record of the stop's beginning, the time counts
+/// from the request.
 fn stopping_ms(previous: &Lease, begin: &Begin) -> Option<u64> {
     let measured = |gap: Option<Gap>| gap.filter(|gap| gap.after == previous.token).map(|gap| gap.ms);
     let since_request =

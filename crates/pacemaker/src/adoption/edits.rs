@@ -14,7 +14,7 @@ use crate::constraints::READY;
 use crate::gates::GatedState;
 use crate::xml::escaped;
 
-/// One change, with the steps that the user is told of.
+/// One change, with the steps that are shown to the user.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Edit {
     pub(super) action: Action,
@@ -90,7 +90,7 @@ fn clear(ticket: &str) -> Edit {
     Action::Delete(format!("/cib/{}", state_path(ticket))).into()
 }
 
-/// Deletes what is left of a shield that is over.
+/// Deletes the remains of a shield that has ended.
 fn leftovers(reading: &Reading<'_, '_>, ticket: &str) -> Vec<Edit> {
     let id = own_id(ticket, "shield");
     if reading.index.get("cluster_property_set", &id).is_none() {

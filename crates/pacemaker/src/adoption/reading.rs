@@ -1,4 +1,4 @@
-//! What a CIB says about a ticket that is being adopted. No I/O.
+//! Reads the state of a ticket that is being adopted from a CIB. No I/O.
 
 use std::fmt::Write as _;
 use std::io;
@@ -75,7 +75,7 @@ impl<'a, 'input> Reading<'a, 'input> {
         self.index.constraints("rsc_ticket").filter(|it| it.attribute("ticket") == Some(ticket)).collect()
     }
 
-    /// What the constraints gate, whether or not the ticket is shielded.
+    /// The resources that the constraints gate, whether or not the ticket is shielded.
     pub(super) fn gated_now(&self, ticket: &str) -> Gated {
         let mut all = Gated::default();
         for gated in [ticket, &interim(ticket)].into_iter().filter_map(|name| self.cib.gated.get(name)) {
@@ -85,7 +85,7 @@ impl<'a, 'input> Reading<'a, 'input> {
         all
     }
 
-    /// What the ticket gates after its adoption.
+    /// The resources that the ticket gates after its adoption.
     pub(super) fn gated(&self, subject: &Subject) -> io::Result<Gated> {
         let mut all = self.gated_now(&subject.ticket);
         if let Some((id, state)) = self.ungated(subject)? {

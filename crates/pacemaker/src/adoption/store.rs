@@ -29,7 +29,7 @@ impl Store {
         read(&self.text()?, work)
     }
 
-    /// What the cluster would run once it is idle.
+    /// The resources that the cluster would run once it is idle.
     pub(super) fn simulate(&self) -> io::Result<Simulation> {
         let output =
             Self::live().run("crm_simulate", &["--xml-pipe", "-S", "--output-as=xml"], &self.text()?)?;

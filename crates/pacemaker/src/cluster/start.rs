@@ -43,7 +43,7 @@ impl PacemakerCluster {
                 Started::Up(_) => return Ok(()),
                 Started::Nothing(_) | Started::Coming(_) if is_inherited && is_unmanaged() => return Ok(()),
                 Started::Nothing(_) if is_reported || is_inherited => return Ok(()),
-                // The next view gives the finding time to reach the site before the end of the start.
+                // Taking another view gives the finding time to reach the site before the start ends.
                 Started::Nothing(what) => {
                     (self.notify)(ClusterEvent::NothingStarted(resource.clone(), tenure.token, what));
                     is_reported = true;

@@ -19,7 +19,7 @@ use crate::settle::Settling;
 
 /// How long a stop waits for a cluster that is busy with other resources.
 const STOP_PATIENCE: Duration = Duration::from_secs(2);
-/// A fence waits this share of its time instead, because its record interrupts the stops of other tickets.
+/// A fence waits for this fraction of its time instead, because its record interrupts the stops of other tickets.
 const FENCE_PATIENCE_SHARE: u32 = 5;
 
 impl PacemakerCluster {

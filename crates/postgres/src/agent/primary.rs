@@ -230,7 +230,7 @@ impl<'a> Primary<'a> {
             view.unanswered(&self.server.instance.pair.peer).map(Request::of) == Some(Request::Reinit);
         self.viewed_at = Some(Instant::now());
         self.steps.follow(self.marks, view.own.as_ref(), view.peer.as_ref()).await?;
-        // A `yes` from before a major upgrade stays about the old cluster until it is replaced.
+        // A `yes` from before a major upgrade refers to the old cluster until it is replaced.
         let system = cluster::system(self.server)?;
         let peer_system =
             view.peer_system.map(|it| if may_take_over(view.peer.as_ref()) { system } else { it });
@@ -262,7 +262,7 @@ impl<'a> Primary<'a> {
                 "NO COMMIT SUCCEEDS until {peer} streams again; to go on alone, set mode = \"sync\" in fenced.toml, and reload"
             ));
         }
-        // The members report a standby that is lost.
+        // The members report a lost standby themselves.
         self.steps
             .stall(Postgres::new(self.server).terms(), peer)
             .filter(|_| self.progress.confirmed().is_some())

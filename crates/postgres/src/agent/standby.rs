@@ -62,7 +62,7 @@ struct Memory {
     comparisons: Backoff,
     /// The token and this site's mark in the last pass.
     lease: Option<(u64, Option<InSync>)>,
-    /// Why the last comparison has not made it stream.
+    /// Why the standby still does not stream after the last comparison.
     trouble: Option<String>,
     /// Runs of `pg_rewind` since the standby last streamed.
     rewinds: u32,

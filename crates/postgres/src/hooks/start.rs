@@ -138,7 +138,7 @@ pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Re
     let is_resumed = promotion::is_resumed(&marks, token);
     let must_wait = is_resumed || server.instance.is_strict;
     let late = || Err(Error::Blocked("the promotion has taken too long".to_owned()));
-    // The rest of the time is for the way back.
+    // Reserve the rest of the time for undoing the promotion.
     let promoted =
         timeout(within * 9 / 10, end_recovery_in_time(&server, must_wait)).await.unwrap_or_else(|_| late());
     let has_inherited_limits = match promoted {

@@ -404,7 +404,7 @@ impl Commands {
             .filter(|_| !planted!(StoppingLeaseReported));
         let goes_on = |token| seen.held().is_some_and(|t| t.token == token) && vacated < Some(token);
         let is_news = |token| token > seen.token() || goes_on(token);
-        // The quorum that wrote the intent may have known a later lease than this member does yet.
+        // The quorum that wrote the intent may know a later lease than this member does.
         let held = cx.ownership(ticket).held().filter(|t| cx.is_chosen(&key) && is_news(t.token));
         if let Some(tenancy) = held {
             let lives = if tenancy.site == cx.me() {
@@ -523,7 +523,7 @@ impl Commands {
         let pending = self.pending.get_mut(&id)?;
         let caller = &pending.caller;
         let written = caller.request != 0 && current.request == caller.request;
-        // Of a dead site's many tickets, this one may have become free meanwhile, and needs no attestation.
+        // While a dead site's tickets are being attested, this one may have become free. It then needs no attestation.
         let over = pending.vouched.len() > 1 && pending.attests(cx, ticket, &current, &held).is_none();
         let next = if written || over || matches!(pending.command, Command::Inspect(_)) {
             Ok(current)

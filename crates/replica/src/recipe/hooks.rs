@@ -50,7 +50,7 @@ pub(super) async fn start(instance: &Instance, token: u64, within: Duration) -> 
     let left = || within.saturating_sub(began.elapsed());
     let promote = async {
         server.set_gate(Some(token))?;
-        // The rest of the time is for the way back.
+        // Reserve the rest of the time for undoing the promotion.
         server.recipe.run("promote", if is_resumed { &["resumed"] } else { &[] }, left() * 9 / 10).await
     };
     if let Err(error) = promote.await {
@@ -72,7 +72,7 @@ pub(super) async fn start(instance: &Instance, token: u64, within: Duration) -> 
 async fn show_life(server: &Server) -> Infallible {
     loop {
         sleep(SHOW_LIFE_EVERY).await;
-        // The start has read the position that counts.
+        // Ignore the result: the start has already read the position that it needs.
         let _ = server.last_position().await;
     }
 }

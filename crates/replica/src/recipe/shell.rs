@@ -1,5 +1,5 @@
-//! A shell that stays, so that the frequent verbs of a built-in recipe need neither read its script again nor
-//! start its clients (docs/recipes.md, "At rest").
+//! A long-lived shell, so that the frequent verbs of a built-in recipe need neither read its script again nor start its
+//! clients (docs/recipes.md, "At rest").
 
 use std::fs::File;
 use std::io;
@@ -16,7 +16,7 @@ use super::process::{Exit, Group, in_memory, tail};
 /// How long a shell is used. Its clients end with it, and their successors read the option files again.
 const LIFE: Duration = Duration::from_secs(15);
 /// Reads a script of `$3` bytes, and then runs it for each verb that follows, with the output in the files `$1` and
-/// `$2`. When the agent ends, so does all that the verbs have left behind.
+/// `$2`. When the agent ends, the shell kills all processes that the verbs have left behind.
 pub(super) const SERVE: &str = r#"eval "sitegate_verb() { $(head -c "$3")
 }" || exit
 SITEGATE_SHELL=$$
@@ -51,7 +51,7 @@ impl Shell {
         let (mut verbs, codes) = pipes.ok_or(io::ErrorKind::BrokenPipe)?;
         verbs.write_all(script.as_bytes()).await?;
         let mut codes = BufReader::new(codes).lines();
-        // Until then, `head` might read a verb too.
+        // Wait for `ready`, or `head` might consume a verb too.
         codes.next_line().await?;
         Ok(Self { _group: group, verbs, codes, outputs, began: Instant::now() })
     }

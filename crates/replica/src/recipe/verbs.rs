@@ -52,7 +52,7 @@ pub struct Recipe {
     variables: BTreeMap<String, String>,
     /// The output of the verb `verbs`.
     listed: OnceCell<String>,
-    /// The place of the shell for frequent verbs, if this process keeps one.
+    /// The shell for frequent verbs, if this process keeps one.
     shell: Option<Arc<Mutex<Option<Shell>>>>,
     /// The words in front of each command line, with which `recipe test` enters a site's network.
     pub prefix: Vec<String>,
@@ -118,7 +118,7 @@ impl Recipe {
             built_in::find(&self.program).filter(|_| is_frequent && arguments.is_empty())
             && let Some(Ok(mut place)) = self.shell.as_deref().map(Mutex::try_lock)
         {
-            // It stays out of its place while it works, so that a verb which is given up ends it.
+            // Take the shell out while it works, so that cancelling the verb drops and kills it.
             let mut shell = match place.take().filter(|shell| !shell.is_old()) {
                 Some(shell) => shell,
                 None => {

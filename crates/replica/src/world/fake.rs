@@ -185,7 +185,7 @@ impl<'w> Site<'w> {
         world.is_up(self.1).then_some(()).ok_or_else(|| failed("down"))
     }
 
-    /// The same for a step that writes to the disk.
+    /// The same check for a step that writes to the disk.
     fn writing(self) -> Result<()> {
         self.moment()?;
         let world = self.world();

@@ -1,4 +1,4 @@
-//! What each fault does to the world, and what it entitles the clients to.
+//! The effect of each fault on the world, and the guarantees that still hold for clients.
 
 use super::fake::{Host, World};
 use super::faults::{Disk, FOR_GOOD, Fault};

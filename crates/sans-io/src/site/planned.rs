@@ -43,7 +43,7 @@ pub enum PlanTry {
     Passed,
     /// They fail for this reason, and a reset would buy no failover.
     Failed(String),
-    /// There is no reason to spare the host any more, or no way to.
+    /// The host need not be spared any more, or cannot be.
     Needless,
 }
 
@@ -253,7 +253,7 @@ impl PlannedStops {
         }
     }
 
-    /// After the next connection, the protocol orders the stops again whose end it has not learnt of.
+    /// After reconnecting, the protocol repeats the order for each stop whose result it lacks.
     pub(super) fn unlinked(&mut self) {
         self.stops.retain(|_, it| !matches!(it.state, State::Sparing { .. } | State::Deferred));
         self.timers.retain(|(_, ticket)| self.stops.contains_key(ticket));

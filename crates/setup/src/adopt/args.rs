@@ -32,7 +32,7 @@ pub struct AdoptArgs {
 }
 
 impl AdoptArgs {
-    /// As with `--adopt` alone.
+    /// The options that `--adopt` alone selects.
     pub(crate) fn adopting() -> Self {
         Self { adopt: true, ..Self::default() }
     }

@@ -68,7 +68,7 @@ impl Group {
             (Some(site), None, [only]) if known.is_none() && site != *only => refuse(format!(
                 "the data of {ticket} is at {only}, but its group at {site}: move the group first, or insist with --data-from {site}"
             )),
-            // Only files follow their group without a question.
+            // Only files go to their group's site without the user's choice.
             (Some(_), None, [_, _, ..]) if known.is_none() && !self.has(Product::Files, sites) => {
                 Err(rivals(&with_data))
             }
@@ -78,7 +78,7 @@ impl Group {
         }
     }
 
-    /// The sites whose data may be the newest. Databases decide for files.
+    /// The sites whose data may be the newest. If the group has databases, its files are ignored.
     fn sites_with_data<'s>(&self, sites: &'s [Site]) -> Vec<&'s str> {
         let of = |is_files: bool| {
             let mut found = Vec::new();

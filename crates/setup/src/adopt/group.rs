@@ -41,7 +41,7 @@ enum State {
     Vacant,
 }
 
-/// How `ticket adopt` goes about it.
+/// The procedure that `ticket adopt` uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Way {
     /// Completes the sites' preparation.
@@ -52,14 +52,14 @@ enum Way {
     RestartAndReadopt,
     /// Stops them wherever they run, and grants the tickets to the chosen site.
     GoBack,
-    /// Likewise, but the chosen site has had them handed back. So it starts and adopts them.
+    /// Stops them too, but they were handed back to the chosen site. That site starts and adopts them.
     Return,
 }
 
 /// The result of `ticket adopt`.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Adopted {
-    /// Nothing was lacking.
+    /// The group was already adopted, and nothing had to change.
     Already,
     /// The dry run's finding.
     Would(String),
@@ -145,7 +145,7 @@ impl GroupState {
         self.way(data_from) == Way::GoBack
     }
 
-    /// What to do about a host that `ticket adopt` needs, and that is dead.
+    /// The advice for a dead host that `ticket adopt` needs.
     #[must_use]
     pub fn cure_for_dead_host(&self) -> String {
         let Self { name, site, .. } = self;
@@ -262,7 +262,7 @@ impl<R: Remote> GroupCommand<'_, R> {
         self.prepare(source, way)
     }
 
-    /// Takes the sites through the stages. After the way back, that makes the other site the standby.
+    /// Takes the sites through the stages. After [`Way::Return`], that makes the other site the standby.
     fn prepare(&self, source: &MemberName, way: Way) -> Done<Adopted> {
         let mut preparation = self.preparation()?;
         if matches!(way, Way::RestartAndReadopt | Way::GoBack | Way::Return) {
@@ -293,7 +293,7 @@ impl<R: Remote> GroupCommand<'_, R> {
         Ok(())
     }
 
-    /// Fails unless the way back to `site` is open. Returns what it does, to follow "will".
+    /// Fails unless the group can return to `site`. Returns the effect, worded to follow "will".
     fn offer(&self, site: &str) -> Done<String> {
         let stale = Vec::from_iter(
             self.group.tickets.iter().filter(|it| !it.marks.is_empty() && it.marks.get(site) != Some(&true)),
@@ -319,10 +319,11 @@ impl<R: Remote> GroupCommand<'_, R> {
         Ok(statement)
     }
 
-    /// Stops the group at the other sites, and has `site` `start` it. If that fails, the first site runs it again.
+    /// Stops the group at the other sites, and runs `start` at `site`. If that fails, the first site runs the group
+    /// again.
     fn go_back(&self, site: &str, start: Action) -> Done {
         let first = &*self.group.site;
-        // After a hand-back, the quorum lets no third site say that it has stopped.
+        // After a hand-back, the quorum accepts no third site's report that it has stopped.
         let may_run = |name: &&str| *name != site && (self.group.state == State::Vacant || *name == first);
         let mut others =
             self.hosts.iter().filter(|it| !it.is_further()).map(|it| it.member().as_str()).filter(may_run);

@@ -1,4 +1,4 @@
-//! A host's part of a hand-back for a while, and of the way back to its own data (docs/backups.md).
+//! A host's part in a temporary hand-back, and in the return to its own data (docs/backups.md).
 //!
 //! The host writes its notes and installs its unit before it asks the quorum. The unit then finishes an interrupted start,
 //! and stops the services as soon as the local member knows that they are wanted elsewhere. Both take one lock.
@@ -23,18 +23,19 @@ pub struct Order {
     pub(super) reason: Option<String>,
 }
 
-/// What a host can do with a group. Each can be repeated.
+/// The operations of a host on a group. Each can be repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Action {
     /// List the changes of a hand-back, and fail unless the host could run the services without sitegate.
     Check,
-    /// Run them so, if the host's data is in sync.
+    /// Run the services without sitegate, if the host's data is in sync.
     Start,
-    /// Run them so, because the user has chosen the host's data.
+    /// Run the services without sitegate, because the user has chosen the host's data.
     Insist,
-    /// Stop them, so that another site may run them.
+    /// Stop the services, so that another site may run them.
     Stop,
-    /// Fail unless `Serve` would be allowed. The command can stop the services at all other sites, or cannot.
+    /// Fail unless `Serve` would be allowed. `stops_others` is whether the command can stop the services at all other
+    /// sites.
     Offer { stops_others: bool },
     /// Run the services under their tickets, with the host's data.
     Serve,
@@ -66,7 +67,7 @@ impl Order {
                 .await
             }
             Action::Stop => {
-                // This ends any lease here. Without a quorum, the stop would buy nothing.
+                // This ends any lease here. It comes first, because without a quorum the stop would be pointless.
                 machine.vote(tickets, Vote::HandBack(reason)).await?;
                 stop(machine, tickets).await?;
                 machine.vote(tickets, Vote::Suspend).await
@@ -117,7 +118,7 @@ async fn start(machine: &impl Machine, ordered: Vec<String>, reason: &str, insis
     })
 }
 
-/// Stops all that it can, also on a full disk. A service whose plan is in force is the fence daemon's.
+/// Stops as many services as possible, even on a full disk. The fence daemon stops those whose plans are in force.
 async fn stop(machine: &impl Machine, tickets: &Names) -> Done {
     let lent = tickets - &machine.in_force();
     let mut started = lent.iter().filter(|it| machine.note(it) == Some(Progress::Started));
@@ -134,7 +135,7 @@ async fn serve(machine: &impl Machine, tickets: &Names) -> Done {
     if is_handed_back {
         machine.vote(tickets, Vote::KeepHandBack).await?;
     }
-    // The watch would start a service that still has its note.
+    // Otherwise the watching unit would start a service that still has its note.
     stop(machine, &(tickets & &machine.noted())).await?;
     let released = tickets - &machine.in_force();
     machine.prefer_own_data(tickets, !released.is_empty()).await?;
@@ -201,7 +202,7 @@ fn why_not_to_serve(
     }
 }
 
-/// What `site` has to do about a ticket of which it has a `note`.
+/// The action that `site` has to take for a ticket for which it has a `note`.
 fn duty(ticket: &Standing, site: &str, note: Option<Progress>) -> Option<Action> {
     match &ticket.handed_back {
         _ if !ticket.is_listed => None,
@@ -218,7 +219,7 @@ fn duty(ticket: &Standing, site: &str, note: Option<Progress>) -> Option<Action>
     }
 }
 
-/// One look of the unit that watches the notes. Returns whether it has to go on.
+/// One iteration of the unit that watches the notes. Returns whether the unit has to continue.
 pub(super) async fn watch(machine: &impl Machine) -> Done<bool> {
     // A take-over removes the notes, and its undo brings them back.
     if machine.is_taking_over() {

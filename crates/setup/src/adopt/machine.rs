@@ -1,4 +1,4 @@
-//! All that the engine does at a host. Any call may fail half way, and can be repeated.
+//! The engine's operations on a host. Any call may fail half way, and can be repeated.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +30,7 @@ pub(super) trait Quorum {
     async fn vote(&self, tickets: &Names, vote: Vote<'_>) -> Done;
     /// Fails unless the formation would grant the tickets here, and stores which site has their data.
     async fn reserve(&self, tickets: &Names, request: &Request) -> Done;
-    /// Stores that this site's data counts, and no other's. If it `is_forgotten`, the agents name it again.
+    /// Records that this site's data is authoritative. If `is_forgotten`, the agents give the data a new identifier.
     async fn prefer_own_data(&self, tickets: &Names, is_forgotten: bool) -> Done;
     /// Grants the tickets to this site, and waits until their services have started and pass their checks.
     async fn grant(&self, tickets: &Names) -> Done;
@@ -40,23 +40,23 @@ pub(super) trait Quorum {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Vote<'a> {
     Revoke,
-    /// Ends the leases, however long their hooks take, and reserves the tickets for this site. It has a reason.
+    /// Ends the leases, however long their hooks take, and reserves the tickets for this site. The text is the reason.
     HandBack(&'a str),
-    /// The same without such patience, where no hook should be left to run.
+    /// Like `HandBack`, but with a short time limit, because no hook should be left to run.
     KeepHandBack,
-    /// This site has stopped what is handed back to it.
+    /// This site has stopped the services that were handed back to it.
     Suspend,
     EndHandBack,
 }
 
-/// What keeps a service from running without its ticket.
+/// The mechanism that keeps a service from running without its ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Gate {
     /// The plan is in force.
     InForce,
     /// The plan is withheld, so the site cannot get the ticket, and the service cannot start.
     Closed,
-    /// The plan is withheld, and the service is its own units'.
+    /// The plan is withheld, and the service runs under its own units.
     Open,
 }
 
@@ -118,11 +118,11 @@ pub(super) trait Systemd {
     fn is_taking_over(&self) -> bool;
     /// Starts the take-over's unit, and waits for its outcome.
     async fn launch_take_over(&self, request: &Request) -> Done;
-    /// In that unit: passes its outcome on.
+    /// Called in the take-over's unit: reports the outcome.
     fn report(&self, failure: Option<&Failure>) -> Done;
-    /// Tells that unit that the workstation has its outcome.
+    /// Tells the take-over's unit that the workstation has received the outcome.
     fn acknowledge(&self) -> Done;
-    /// In that unit: waits for that.
+    /// Called in the take-over's unit: waits for [`acknowledge`](Self::acknowledge).
     async fn await_acknowledgement(&self) -> Done;
     fn end_take_over(&self) -> Done;
     /// Starts the unit that watches the notes.

@@ -48,7 +48,7 @@ pub async fn prepare(directory: &Path, request: serde_json::Value) -> Result<Rep
 /// The undo fails.
 pub async fn take_over(directory: &Path, attempt: &str) -> Result<(), Failure> {
     let host = ThisHost::new(directory);
-    // This waits for the command that has started the unit.
+    // Opening the record waits for the command that has started the unit.
     host.entries()?;
     let file = HostFile::of_root(REQUEST);
     let text = file.text().and_then(|text| file.remove().map(|()| text));

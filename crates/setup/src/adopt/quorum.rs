@@ -1,4 +1,4 @@
-//! What a site asks of its own daemons while it takes services over.
+//! A site's requests to its own daemons while it takes services over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -156,7 +156,7 @@ impl Tickets {
         .await
     }
 
-    /// Sets or removes the mark of `site`. If its data `is_unnamed`, the identifier that the mark was about goes too.
+    /// Sets or removes the mark of `site`. If `is_unnamed`, it also removes the identifier of the data set.
     async fn store_mark(
         &self,
         stored: &TicketAttributes,

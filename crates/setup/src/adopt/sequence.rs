@@ -32,7 +32,7 @@ pub struct Preparation<'h, R = Host> {
     request: Request,
     /// The tickets that the run is for, if not all that the hosts are offered.
     scope: Option<BTreeSet<String>>,
-    /// Whether plans may be in force beyond their source.
+    /// Whether plans may be in force at other sites than their source.
     is_shared: bool,
     /// The tickets that may be running under sitegate. No undo starts another copy of them.
     served: BTreeSet<String>,
@@ -52,19 +52,19 @@ struct Planned<'h, R> {
 pub enum Undone {
     /// Every service is as it was.
     All,
-    /// What is left.
+    /// The parts that were not undone.
     Partly(Vec<Left>),
 }
 
 /// Something that an undo has left.
 pub enum Left {
-    /// The changes at the host that has failed so.
+    /// The changes at a host, whose undo has failed with this error.
     Changes(Failure),
     /// These tickets have served, and stay with sitegate.
     Served(BTreeSet<String>),
-    /// The services are as they were, but their ticket has stayed for this cause.
+    /// The services are as they were, but their ticket could not be removed, for this reason.
     Ticket(Failure),
-    /// The same for a new formation. Without a cause, it is there on purpose.
+    /// The services are as they were, but the new formation remains. Without a cause, that is intended.
     Formation(Option<Failure>),
 }
 
@@ -101,7 +101,7 @@ impl Undone {
                 "correct this, and repeat the command; it resumes",
             ),
         };
-        // A host's own hint does not know of the undo.
+        // Drop the host's own hint, which does not take the undo into account.
         let cause =
             Vec::from_iter(failure.text().lines().filter(|line| !line.starts_with("hint: "))).join("\n");
         Failure::new(failure.exit, format!("{cause}\n{state}")).hint(hint)
@@ -295,7 +295,7 @@ impl<'h, R: Remote> Preparation<'h, R> {
                     let site = answer(&question, &mut io::stdin().lock(), &mut io::stderr())?;
                     return self.choose(group, Some(&site), dry_run);
                 }
-                // A script for 0.4.0 chooses with its grant, which has never worked for PostgreSQL.
+                // Scripts for 0.4.0 choose the site with their grant. That has never worked for PostgreSQL.
                 if *adopts || group.has(Product::Postgres, sites) {
                     return Ok(Some(format!(
                         "{doubt}: name the site whose data counts with --data-from SITE. The data at the other site is then moved aside"
@@ -427,7 +427,7 @@ impl<'h, R: Remote> Preparation<'h, R> {
     /// Prepares a new member's hosts, and adds the keys that they need to its files in `directory`.
     ///
     /// # Errors
-    /// A step fails. A service that the new host has stopped stays so, because it runs at another site.
+    /// A step fails. A service that the new host has stopped stays stopped, because it runs at another site.
     pub fn for_new_member(&mut self, directory: &SetupDirectory) -> Result<(), Failure> {
         self.configure().map_err(|failure| self.undo().explain(&failure))?;
         for Planned { host, plan, .. } in self.hosts.iter().filter(|it| !it.plan.keys.is_empty()) {
@@ -446,7 +446,8 @@ impl<'h, R: Remote> Preparation<'h, R> {
         let is_shared = self.is_shared;
         let (at_sources, elsewhere): (Vec<_>, Vec<_>) = (0..self.hosts.len())
             .partition(|index| sources.contains_key(self.hosts[*index].host.member().as_str()));
-        // A source starts its services only once no other site can get their tickets. Otherwise it goes first.
+        // A source starts its services only once no other site can get their tickets. If none can anyway, it is undone
+        // first.
         let order = if is_shared { [elsewhere, at_sources] } else { [at_sources, elsewhere] }.concat();
         let mut left = Vec::from_iter(self.undo_live().err().map(Left::Changes));
         for index in order {

@@ -1,4 +1,4 @@
-//! One ticket's service at this host, when it goes back to its own units: for a while, or for good.
+//! Returns one ticket's service at this host to its own units, temporarily or permanently.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -179,7 +179,7 @@ impl HandBack {
         ADOPTABLE.iter().rev().try_for_each(|it| it.prove(&service, expected))
     }
 
-    /// Neither a mask nor the note of an earlier hand-back comes back.
+    /// Masks and the notes of earlier hand-backs are not restored.
     fn may_undo(&self, entry: &Entry) -> bool {
         let is_mask =
             matches!(&entry.change, Change::Link { target, .. } if target == Path::new("/dev/null"));
@@ -210,7 +210,7 @@ pub(crate) fn forget_withheld(directory: &Path, ticket: &str) -> Result<(), Fail
     record.undo_files(|it| it.ticket == ticket).and_then(|()| record.save()).map_err(failed)
 }
 
-/// Leaves the credentials that other tickets use too to one of those, and returns them all.
+/// Assigns credentials that other tickets use too to one of those tickets, and returns all shared credentials.
 fn pass_on_shared(directory: &Path, record: &mut Record, ticket: &str) -> io::Result<Vec<PathBuf>> {
     let staying =
         Source::read(&directory.join(FENCED_FILE)).and_then(|file| resources(&file, |name| name != ticket));

@@ -26,7 +26,8 @@ pub(super) async fn carry_out(machine: &impl Machine, request: &Request) -> Done
             machine.forget(&tickets)?;
         }
         Stage::Configure => {
-            // An interrupted run has made some of the changes already. Those from before a removal have served, and stay.
+            // An interrupted run has made some of the changes already. Changes from before a removal have been in
+            // service, and are kept.
             let served: Names = planned(&entries);
             machine.reassign(&request.attempt, &|it| is_new(&it.ticket) && !served.contains(&it.ticket))?;
             machine.configure(request)?;

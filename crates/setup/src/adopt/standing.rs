@@ -1,4 +1,4 @@
-//! What the quorum knows of a ticket, as far as the engine needs it.
+//! The quorum's state of a ticket, as far as the engine needs it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! Runs every command on fake hosts, and spoils each of its steps in turn: the step fails, the command is killed, or a
-//! host is lost there, for a while or for good.
+//! Runs every command on fake hosts, and injects a fault into each of its steps in turn: the step fails, the command is
+//! killed, or a host is lost, temporarily or permanently.
 //!
 //! No step may start the service beside another site. A command that succeeds leaves it serving, and one that fails says
 //! so. Afterwards the operator follows the manual, which must bring the service back.
@@ -203,7 +203,7 @@ impl Trial {
     fn recover_without(world: &RefCell<World>, command: Command, lost: usize) -> Result<(), String> {
         let left = 1 - lost;
         let serves = || world.borrow().sites[left].runs != Runs::No;
-        // A site that was never a standby, or has been told to leave, owes nothing.
+        // A site that was never a standby, or has been told to leave, need not serve.
         if !serves() && !matches!(command, Command::Create | Command::Add | Command::Remove) {
             let is_attested = world.borrow_mut().attest(lost);
             host::settle(world);
@@ -219,7 +219,7 @@ impl Trial {
                 Ok(()) => {}
             }
         }
-        // Somebody repairs the host all the same.
+        // The host is repaired anyway.
         world.borrow_mut().boot(lost);
         host::settle(world);
         let runs = world.borrow().sites.iter().filter(|it| it.runs != Runs::No).count();

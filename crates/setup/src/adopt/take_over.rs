@@ -33,7 +33,7 @@ pub(super) async fn run(machine: &impl Machine, attempt: &str, request: Option<R
     };
     if let Err(failure) = taken {
         machine.say(&format!("{}; undoing the changes", failure.text()));
-        // The undo matters more than its report.
+        // Undo even if the report fails.
         let _ = machine.report(Some(&failure));
         undo(machine, attempt, Others::Withheld).await?;
     }

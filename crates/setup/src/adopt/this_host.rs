@@ -41,7 +41,7 @@ use crate::workload::{self, ADOPTABLE, replica};
 pub(super) const REQUEST: &str = "/run/sitegate-take-over.request";
 /// Empty after a success, and otherwise the cause of the failure.
 const OUTCOME: &str = "/run/sitegate-take-over.outcome";
-/// How long `--prepare` leaves the service down without word from the workstation.
+/// How long `--prepare` leaves the service down without a message from the workstation.
 const COMMIT_WITHIN: Duration = Duration::from_secs(30);
 /// How long a site may keep acquiring a ticket again, if the quorum returns during an undo.
 const WITHHELD_WITHIN: Duration = Duration::from_secs(20);
@@ -239,7 +239,7 @@ impl Services for ThisHost<'_> {
     }
 
     fn stop_lent(&self, tickets: &Names) -> Done {
-        // Once the servers have stopped, nothing tells where they have moved.
+        // Once the servers have stopped, their new directories cannot be found.
         let ordered = self.in_start_order(tickets)?.into_iter().rev();
         let services = ordered.map(|it| HandBack::of(self.directory, it)).collect::<Done<Vec<_>>>()?;
         let moves = location::moves_made(self.directory, &self.plans(tickets)?);
@@ -330,7 +330,7 @@ impl Systemd for ThisHost<'_> {
             TAKE_OVER.start("take services over, or give them back", &arguments, "Restart=on-abnormal")
         };
         start().inspect_err(|_| drop(self.end_take_over())).map_err(failed)?;
-        // The unit gets the record's lock.
+        // Release the record's lock, which the unit needs.
         self.record.take();
         while !outcome.path.exists() && UnitState::of(TAKE_OVER.0).map_err(failed)?.is_active {
             sleep(POLL_EVERY).await;

@@ -8,7 +8,7 @@ use crate::changes::change::Change;
 use crate::changes::record::{Entry, Phase};
 use crate::workload::adoptable::Expected;
 
-/// What is known of the other sites' plans.
+/// The known state of the other sites' plans.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Others {
     /// They are withheld, so no other site can have been given the tickets without an attestation.

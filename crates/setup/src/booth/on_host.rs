@@ -30,7 +30,7 @@ pub struct Order {
     pub(super) port: u16,
     /// Each ticket, with the length of its lease.
     pub(super) tickets: BTreeMap<String, Duration>,
-    /// Whether this host speaks for a cluster.
+    /// Whether this host acts for its whole cluster.
     pub(super) edits_cluster: bool,
 }
 

@@ -3,7 +3,8 @@
 const BEGIN: &str = "# BEGIN sitegate";
 const END: &str = "# END sitegate";
 
-/// The text before the block, its lines, and the text after it. Without a block, the first is all.
+/// The text before the block, the block's lines, and the text after it. Without a block, the first part is the whole
+/// text.
 fn split(text: &[u8]) -> (Vec<u8>, Option<Vec<String>>, Vec<u8>) {
     let all = Vec::from_iter(text.split_inclusive(|byte| *byte == b'\n'));
     let find = |mark: &str, from: usize| {

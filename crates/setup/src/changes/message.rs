@@ -1,4 +1,4 @@
-//! What the workstation and a site tell each other.
+//! The messages between the workstation and a site.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -11,7 +11,7 @@ use crate::fenced_file::LevelKeys;
 /// The version of these messages. Those of 0.4.0 have none, and are refused.
 pub(crate) const VERSION: u32 = 2;
 
-/// What a site is asked to do.
+/// The stage that a site is asked to carry out.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Stage {
     /// Change nothing.
@@ -40,18 +40,18 @@ pub(crate) enum Stage {
     Live(LiveStep),
     /// Withhold the plans of live services. It fails at their holder.
     Withhold,
-    /// The same at the site that has shielded them, which gives its leases up first.
+    /// Like `Withhold`, at the site that has shielded the services. That site gives its leases up first.
     Withdraw,
 }
 
-/// What one host of a site does to a live service.
+/// A step of one of a site's hosts for a live service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum LiveStep {
-    /// Let it run whatever becomes of its ticket. No other site may have its plan in force.
+    /// Let the service run regardless of its ticket. No other site may have its plan in force.
     Shield,
-    /// Let it run only with its ticket. A service that is shielded needs the lease first.
+    /// Let the service run only with its ticket. A shielded service needs the lease first.
     Gate,
-    /// Once its plan is withheld: let it run on if it is shielded, and else keep it from starting.
+    /// Once the plan is withheld: keep a shielded service running, and keep any other from starting.
     Ungate,
 }
 
@@ -84,7 +84,7 @@ pub(crate) struct Request {
     /// comes from another arbiter, and is granted only where it was.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) live: BTreeMap<String, Option<String>>,
-    /// Whether another host speaks for this site.
+    /// Whether another host acts for this site.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_further: bool,
 }
@@ -162,7 +162,7 @@ pub(crate) fn data<'s>(ticket: &str, sites: &'s [Site]) -> impl Iterator<Item = 
     services(ticket, sites).filter_map(|(site, it)| Some((site, it.data.as_ref()?)))
 }
 
-/// What a site knows that the others need.
+/// The facts about a site that the other sites need.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Facts {
@@ -260,7 +260,7 @@ pub(crate) enum Product {
     Project,
 }
 
-/// What a data directory holds, the least valuable first.
+/// The contents of a data directory, the least valuable first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Contents {
     #[default]
@@ -295,7 +295,7 @@ pub struct Reply {
     pub(crate) locations: BTreeMap<String, Location>,
     pub(crate) steps: Vec<String>,
     pub(crate) keys: LevelKeys,
-    /// What the user has to do first.
+    /// The obstacles that the user has to remove first.
     #[serde(rename = "needs")]
     pub(crate) obstacles: Vec<String>,
     pub(crate) notes: BTreeSet<String>,

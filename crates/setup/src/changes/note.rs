@@ -12,7 +12,7 @@ use super::host_file::{HostFile, plain};
 
 const HEAD: &str = "sitegate-handed-back-1";
 
-/// It has one name while the service is being started or stopped, and another in between.
+/// The note's file has one name while the service is being started or stopped, and another at all other times.
 pub(crate) struct Note {
     pub(crate) started: PathBuf,
     pending: PathBuf,

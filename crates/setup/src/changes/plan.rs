@@ -1,4 +1,4 @@
-//! The steps that a site still lacks, and the means to work them out.
+//! The steps that a site still needs, and the helpers that plan them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -22,7 +22,7 @@ type Work = Box<dyn FnOnce(&mut Recorder<'_>) -> io::Result<()>>;
 pub(crate) struct Step {
     pub(crate) ticket: String,
     pub(crate) phase: Phase,
-    /// What it does, after "will"; empty for sitegate's own state.
+    /// The step's effect, worded to follow "will"; empty for sitegate's own state.
     pub(crate) text: String,
     pub(crate) work: Work,
 }
@@ -30,9 +30,9 @@ pub(crate) struct Step {
 /// The steps of one site, while they are worked out.
 pub(crate) struct Plan<'r> {
     pub(crate) request: &'r Request,
-    /// The ticket at hand.
+    /// The ticket that is being planned.
     pub(crate) ticket: String,
-    /// Whether its plan is in force here already. Nothing of it is stopped then.
+    /// Whether the ticket's plan is in force here already. No step stops its service then.
     pub(crate) is_gated: bool,
     pub(crate) moves: Moves,
     /// The directories that any ticket replicates, or is going to.
@@ -144,7 +144,7 @@ impl<'r> Plan<'r> {
         self.reply.obstacles.push(format!("ticket {}: {text}", self.ticket));
     }
 
-    /// Names a cost of the changes.
+    /// Adds a note about a side effect of the changes.
     pub(crate) fn note(&mut self, text: impl Into<String>) {
         if !self.is_gated {
             self.reply.notes.insert(text.into());
@@ -199,7 +199,7 @@ impl<'r> Plan<'r> {
             && !self.request.is_again()
             && own.follows.is_some()
             && others.iter().all(|(_, other)| other.identity == own.follows);
-        // The agent's own state knows better, on a host that only joins again.
+        // On a host that only joins again, the agent's own state takes precedence.
         let is_known = source.is_none() && flag.parent().is_some_and(Path::exists);
         if keeps_following || is_known || own.contents == Contents::Missing {
             return;
@@ -297,7 +297,7 @@ impl<'r> Plan<'r> {
             Vec::from_iter(site.hosts.iter().flat_map(|host| (host.as_str(), 1).to_socket_addrs()).flatten())
         };
         for peer in self.peers().flat_map(resolve) {
-            // This sends nothing.
+            // Connecting a UDP socket sends no packet.
             let socket = UdpSocket::bind(if peer.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" });
             let source = socket.and_then(|socket| socket.connect(peer).and_then(|()| socket.local_addr()));
             self.reply.facts.source_addresses.extend(source.map(|it| it.ip()));

@@ -21,7 +21,7 @@ const CHANGED_MEANWHILE: [i32; 2] = [23, 24];
 pub(crate) struct Relocation {
     pub(crate) path: PathBuf,
     pub(crate) target: PathBuf,
-    /// Where the folder stays.
+    /// The path under which the original folder is kept.
     pub(crate) original: PathBuf,
     /// False at a standby, which gets the target with a snapshot.
     pub(crate) is_copied: bool,
@@ -32,7 +32,7 @@ impl Relocation {
         Self { original: name_for_original(&path), path, target, is_copied: true }
     }
 
-    /// The copy until it is complete, so that nothing starts on it. No volume can have this name.
+    /// The path of the incomplete copy, which keeps anything from starting on it. No volume can have this name.
     pub(crate) fn part(&self) -> PathBuf {
         self.target.with_added_extension("part~")
     }
@@ -119,7 +119,7 @@ impl Relocation {
     }
 }
 
-/// What is in a standby's copy stays.
+/// Files in a standby's read-only copy are left alone.
 fn unless_read_only(result: io::Result<()>) -> io::Result<()> {
     result
         .or_else(|error| if error.kind() == io::ErrorKind::ReadOnlyFilesystem { Ok(()) } else { Err(error) })

@@ -45,7 +45,7 @@ impl Sshd {
         )
     }
 
-    /// In doubt it does not, and the trial of the key decides.
+    /// When in doubt this returns false, and the trial of the key decides.
     pub(crate) fn refuses_root(&self) -> bool {
         let lacks_root = |name| {
             let users = Vec::from_iter(

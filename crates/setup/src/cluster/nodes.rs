@@ -64,7 +64,7 @@ pub fn set_roster(directory: &Path, nodes: &[String], dry_run: bool) -> Result<(
     document["pacemaker"]["nodes"] = value(Array::from_iter(nodes));
     let text = document.to_string();
     (text != file.text()).then(|| Write::over(&file, text).carry_out()).transpose().map_err(failed)?;
-    // Also without a change, since an earlier run may have been interrupted here.
+    // Restart even without a change, since an earlier run may have been interrupted here.
     let unit = format!("sitegate-fenced{}.service", suffix(directory).unwrap_or_default());
     systemctl(&["try-restart", &unit]).map_err(failed)?;
     reload(directory, true).map(drop)

@@ -48,9 +48,9 @@ pub(crate) struct Deployment<'a> {
 pub(crate) trait Predecessor {
     /// Lists the changes, and makes none.
     fn survey(&self, hosts: &[Host], dry_run: bool) -> Result<(), Failure>;
-    /// Stops it on all hosts. The services keep running.
+    /// Stops the other arbiter on all hosts. The services keep running.
     fn stop(&self, hosts: &[Host]) -> Result<(), Failure>;
-    /// Gives it the tickets back, once no plan is in force.
+    /// Gives the tickets back to the other arbiter, once no plan is in force.
     fn restart(&self, hosts: &[Host]) -> Result<(), Failure>;
 }
 

@@ -20,7 +20,7 @@ use crate::workload;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
-/// How far an edit goes.
+/// The extent of an edit.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EditMode {
     /// A dry run that does not ask whether the services are ready.

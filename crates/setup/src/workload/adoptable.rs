@@ -1,4 +1,4 @@
-//! What the adoption engine needs of a workload.
+//! The interface between the adoption engine and a workload.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,7 +26,7 @@ pub(crate) struct LastLease<'a> {
     pub(crate) token: u64,
 }
 
-/// What has to work when a command ends.
+/// The parts that have to work when a command ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Expected {
     /// The whole service, and all that the adoption has stopped with it.

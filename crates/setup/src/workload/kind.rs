@@ -108,7 +108,7 @@ pub struct TicketOptions {
 pub struct StopTime {
     /// The time limit for the first fence level.
     pub within: Period,
-    /// What decides it, as a clause.
+    /// The cause of the limit, as a clause.
     pub cause: String,
 }
 

@@ -1,4 +1,4 @@
-//! What all recipes share: a primary with its standby at the other site, run by `sitegate-replica`.
+//! The code that all recipes share: a primary with its standby at the other site, run by `sitegate-replica`.
 
 use std::io;
 use std::path::Path;

@@ -11,7 +11,7 @@ use sitegate_host::text::shortened;
 const DIFFERENCES_MAX: usize = 20;
 const VALUE_CHARS_MAX: usize = 80;
 
-/// What a difference does to a start at the standby, the worst first.
+/// The effect of a difference on a start at the standby, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Effect {
     /// The standby runs a part of the service already.

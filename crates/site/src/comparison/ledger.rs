@@ -13,11 +13,11 @@ use super::differences::{Difference, Effect};
 
 /// The shortest time between two comparisons of a ticket. One that could not start is compared at each of its turns.
 const EVERY: Duration = Duration::from_secs(15);
-/// A rolling deploy may take so long.
+/// How long a rolling deploy may take.
 const DEPLOY_TAKES: Duration = Duration::from_secs(230);
 /// This leaves room in a problem for the line that accepts it.
 const TEXT_CHARS_MAX: usize = 300;
-/// How many tickets one turn looks at to find one that is due.
+/// How many tickets one turn examines to find one that is due.
 const SEARCHED_MAX: usize = 100;
 
 #[derive(Default)]
@@ -28,7 +28,8 @@ pub(super) struct Ledger {
     cursor: Option<TicketName>,
     /// The tickets with differences.
     open: BTreeMap<TicketName, Open>,
-    /// Every second turn goes to those, so that a cure is noticed soon among any number of tickets.
+    /// Every second turn goes to the tickets with differences, so that a repair is noticed soon among any number of
+    /// tickets.
     is_turn_of_open: bool,
 }
 
@@ -86,7 +87,7 @@ impl Ledger {
     ) -> Option<TicketName> {
         self.open.retain(|ticket, open| {
             open.is_standby = is_standby(ticket);
-            // A move is a step of many a deploy, whose time begins again then.
+            // Many deploys include a move, so a move restarts the deploy's time.
             open.findings
                 .retain(|it| open.is_standby || it.is_shown && it.difference.effect != Effect::RunsTwice);
             !open.findings.is_empty()

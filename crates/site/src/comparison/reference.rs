@@ -1,4 +1,5 @@
-//! The facts of the site that has last run a ticket. They outlast that site's service, and the site itself. No I/O.
+//! The facts of the site that has last run a ticket. They are kept after that service, or the whole site, has stopped.
+//! No I/O.
 
 use std::collections::BTreeMap;
 

@@ -29,11 +29,11 @@ mod unit;
 use daemons::{ANSWER_WITHIN, Daemons, works};
 use unit::Unit;
 
-/// The pause between two looks at the site. At rest, a look only reads a few files.
+/// The interval between two checks of the site. At rest, a check only reads a few files.
 const TICK: Duration = Duration::from_millis(200);
-/// The interval of all that needs a process or a request while nothing is urgent.
+/// The interval of the checks that need a process or a request, while nothing is urgent.
 const ROUTINE: Duration = Duration::from_secs(2);
-/// A vacancy that has lasted so long has cost the leases already, and is no longer urgent.
+/// After a vacancy of this length, the leases have expired, and filling it is no longer urgent.
 const URGENT_FOR: Duration = Duration::from_secs(60);
 /// How long a reply of the seat shows that it runs. The deputy polls at least once a second.
 const CONTACT_COUNTS: Duration = Duration::from_millis(1500);
@@ -89,7 +89,7 @@ impl<C: Cluster> Choice<C> {
         self.fitness.subscribe()
     }
 
-    /// Works for ever. Each reload reads `choose-active` again.
+    /// Never returns. Each reload reads `choose-active` again.
     pub(super) async fn run(mut self, mut reloads: watch::Receiver<Configuration>) {
         let mut roster = None;
         loop {
@@ -160,7 +160,7 @@ impl<C: Cluster> Choice<C> {
         }
     }
 
-    /// Finds out where `sitegated` runs. `None` if it runs here, and can wait for the routine.
+    /// Finds out where `sitegated` runs. `None` if it runs here, and the next routine check is soon enough.
     async fn look(
         &self,
         daemons: &Daemons<'_>,
@@ -244,7 +244,7 @@ impl<C: Cluster> Choice<C> {
             Step::Offer => {
                 let own = sitegate_api::Client::unix(&configuration.local.socket);
                 let wanted = Successor { node: None, fitter_than: fitness as u8 };
-                // The offer is repeated, and the next look finds its result.
+                // Ignore the result: the offer is repeated, and the next check finds its effect.
                 drop(timeout(ANSWER_WITHIN, own.name_successor(&wanted)).await);
                 Ok(())
             }

@@ -64,7 +64,7 @@ impl Line {
         })
     }
 
-    /// Takes on a new configuration. Hangs up only if that no longer trusts the seat; returns whether a
+    /// Applies a new configuration. Closes the connection only if that no longer trusts the seat. Returns whether a
     /// connection is left.
     pub(super) fn reload(&mut self, configuration: &Configuration) -> Result<bool, SeatError> {
         let new = Self::new(&self.directory, configuration, &self.resolver)?;
@@ -125,8 +125,8 @@ impl Line {
         Ok(Incarnation(identity.incarnation))
     }
 
-    /// Asks on the open connection. If that does not begin to answer `within` this time, asks on a new one
-    /// too, and keeps the one that answers first.
+    /// Sends the request on the open connection. If no reply begins `within` this time, sends it on a new connection
+    /// too, and keeps the connection that answers first.
     async fn get(&mut self, path: &str, within: Duration) -> Result<(StatusCode, Bytes), SeatError> {
         let fitness = self.fitness.map(|it| (FITNESS_HEADER, (it as u8).to_string()));
         let headers = Vec::from_iter(

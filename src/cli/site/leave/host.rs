@@ -151,7 +151,7 @@ impl Host {
         status.ok().and_then(|status| status.summary.held.get(&status.member).copied()).unwrap_or(0)
     }
 
-    /// Fails with `why` if all that is `armed` waits for the end of a `problem`. The deadlines stay in force meanwhile.
+    /// Fails with `why` if every `armed` ticket waits for a `problem` to end. The deadlines stay in force meanwhile.
     pub(super) async fn refuse_to_wait_for(
         &self,
         (problem, why): (&ProblemId, &str),

@@ -58,7 +58,7 @@ pub(crate) fn of(file: &Path) -> io::Result<Facts> {
         let text = format!("the job {} has failed; see `docker logs {}`", job.service, job.name);
         facts.insert(format!("job {}", job.service), Fact::Hazard { text, path: None });
     }
-    // At the holder, the tag may have moved on.
+    // At the holder, the tag may name a newer image than the one that runs.
     let running =
         BTreeMap::from_iter(all.iter().filter(|it| it.runs()).map(|it| (&it.service, &it.details.image)));
     images.append(&mut docker.inspect("image", &running.values().copied().cloned().collect())?);

@@ -1,6 +1,6 @@
 //! Judges a project's containers. No I/O.
 //!
-//! Compose does not say which services are jobs. So a container counts as one by how it has ended.
+//! Compose does not declare which services are jobs, so this module infers that from how a container has exited.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,10 +13,10 @@ use super::project::Outline;
 use crate::backends::crash_loop::{CRASHES, End, is_looping};
 
 const DEPENDS_ON: &str = "com.docker.compose.depends_on";
-/// A container that has run for so long has started. If it fails later, it was a service.
+/// A container that has run for this long counts as started. If it fails later, it is a service and not a job.
 const STARTED_AFTER_MS: u64 = 30_000;
 
-/// What earlier checks under this lease have seen, by the containers' ids.
+/// The observations of earlier checks under this lease, by container id.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Memory {
     /// The containers that are still starting, each with the start's limit in Unix milliseconds.
@@ -60,7 +60,7 @@ impl Memory {
         }
     }
 
-    /// Takes up the containers as they are now. `by_itself` is `events::has_ended_by_itself`.
+    /// Records the containers' current state. `by_itself` is `events::has_ended_by_itself`.
     pub(super) fn update(
         &mut self,
         all: &[Container],

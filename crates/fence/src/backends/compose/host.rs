@@ -1,4 +1,4 @@
-//! What `join`, `ticket add`, `ticket remove` and `check` need to know about the projects of a host.
+//! Queries about a host's projects, for `join`, `ticket add`, `ticket remove` and `check`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use crate::facts::replicated::leave_out;
 /// The file beside `fenced.toml` that lists the projects with a generated override, so that it is removed with
 /// their ticket. `packaging/services` reads it too.
 const LIST: &str = "compose-projects";
-/// The time limit for the questions about one project.
+/// The time limit for the queries about one project.
 const WITHIN: Duration = Duration::from_secs(20);
 const START_WITHIN: Duration = Duration::from_secs(300);
 
@@ -77,7 +77,7 @@ pub fn obstacles(config: &Config, is_new: bool) -> Vec<String> {
         .collect()
 }
 
-/// What [`stop`] changes.
+/// The state that [`stop`] changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct State {
     /// Whether a container runs.

@@ -109,7 +109,7 @@ impl Model {
         Outline { project: self.name.clone(), services: services.collect() }
     }
 
-    /// The image of a service. One that Compose builds is named after it.
+    /// The image of a service. An image that Compose builds is named after the service.
     pub(super) fn image(&self, service: &str) -> String {
         self.services[service].image.clone().unwrap_or_else(|| format!("{}-{service}", self.name))
     }

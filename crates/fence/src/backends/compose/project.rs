@@ -17,7 +17,7 @@ const PASSES: &str = "/run/sitegate/compose";
 /// The first line of a generated file, by which `packaging/services` finds it too.
 const HEADER: &str =
     "# Written by sitegate: these containers start only while the site holds their ticket. Do not edit it.\n";
-/// An override that changes nothing.
+/// The text of an override that changes nothing.
 const EMPTY: &str = "services: {}\n";
 /// The files that Compose reads without `-f`. It takes the first of each list that exists.
 pub(super) const USUAL_FILES: [&str; 4] =
@@ -29,7 +29,7 @@ const USUAL_OVERRIDES: [&str; 4] = [
     "docker-compose.override.yaml",
 ];
 
-/// A project, as its directory is now.
+/// A project, read from its directory.
 #[derive(Debug)]
 pub(super) struct Project {
     pub(super) file: PathBuf,

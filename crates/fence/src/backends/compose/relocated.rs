@@ -21,10 +21,10 @@ use super::project::{Project, USUAL_FILES};
 pub use crate::facts::replicated::resolved;
 
 const WITHIN: Duration = Duration::from_secs(60);
-/// The ending of what an adoption leaves behind.
+/// The suffix of the folders that an adoption leaves behind.
 const ORIGINAL: &str = "before-sitegate";
 
-/// What Docker has of a project at this host.
+/// A project's volumes, images and containers in this host's Docker.
 #[derive(Debug)]
 pub struct Belongings {
     /// The folders of the named volumes that are still to be moved, by Docker's names.
@@ -40,7 +40,7 @@ pub struct Belongings {
 }
 
 impl Belongings {
-    /// Those of the project in `file`, without its `accepted` volumes.
+    /// The belongings of the project in `file`, without its `accepted` volumes.
     ///
     /// # Errors
     /// Docker does not answer, or the files are invalid.
@@ -83,7 +83,7 @@ impl Belongings {
     }
 }
 
-/// Those of `images` that this host lacks.
+/// Returns the `images` that this host lacks.
 ///
 /// # Errors
 /// Docker does not answer.
@@ -113,7 +113,7 @@ fn is_filled(path: &Path) -> bool {
     !path.is_symlink() && path.read_dir().is_ok_and(|mut entries| entries.next().is_some())
 }
 
-/// The folders of those of the volumes `names` that have data at this host, and are no links.
+/// The folders of the volumes in `names` that have data at this host and are not links.
 ///
 /// # Errors
 /// Docker does not answer.
@@ -126,7 +126,7 @@ fn filled_in(docker: Docker, names: &BTreeSet<String>) -> io::Result<BTreeMap<St
     Ok(existing.filter_map(|(name, it)| Some((name, folder(&it).filter(|path| is_filled(path))?))).collect())
 }
 
-/// Fails if a relocated volume has other data in the place of its link. Only the operator knows which counts.
+/// Fails if a relocated volume has other data in place of its link. Only the operator knows which data to keep.
 pub(super) fn refuse_rivals(docker: Docker, model: &Model) -> io::Result<()> {
     filled_in(docker, &model.relocated.keys().cloned().collect())?.pop_first().map_or(Ok(()), |(name, path)| {
         Err(io::Error::other(format!(

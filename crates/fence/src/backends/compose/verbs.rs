@@ -20,8 +20,8 @@ use super::project::{Outline, Project};
 use super::{needs, relocated, visitors};
 
 const POLL: Duration = Duration::from_millis(100);
-/// `docker stop` ends with a kill. A container that has survived that for so long waits for a hung disk, and the rest of the
-/// hook's time would only prolong the outage.
+/// `docker stop` ends with a kill. A container that survives the kill for this long is waiting for a hung disk, so
+/// waiting any longer would only prolong the outage.
 const UNKILLABLE_AFTER: Duration = Duration::from_secs(20);
 
 /// Starts the containers, and waits until they are healthy.
@@ -68,7 +68,7 @@ pub(super) fn start(docker: Docker, project: &Project) -> io::Result<String> {
 pub(super) fn stop(docker: Docker, project: &Project) -> io::Result<String> {
     let all = containers::list(docker, project)?;
     for name in BTreeSet::from_iter(all.iter().filter(|it| it.runs()).map(|it| &it.project)) {
-        // Without a file, Compose goes by the labels. What it misses is stopped below.
+        // Without a file, Compose finds the containers by their labels. Any that it misses are stopped below.
         drop(docker.run(&["compose", "--project-name", name, "stop"], [""; 0]));
     }
     stop_all(docker, project, &["stop"], UNKILLABLE_AFTER)
@@ -167,7 +167,7 @@ pub(super) fn test(docker: Docker, project: &Project) -> io::Result<Option<Strin
     match Model::of(docker, project) {
         // A file that is being edited must not keep the holder from giving the ticket up.
         Err(_) if is_holder => {}
-        // The ticket of the snapshots keeps this site from taking over.
+        // Until the copy arrives, the snapshots' ticket keeps this site from taking over.
         Err(_) if project.awaits_copy() && runs(&all).is_none() => return Ok(None),
         Err(error) => return Err(error),
         Ok(model) => {

@@ -19,7 +19,7 @@ pub(super) fn find(docker: Docker, project: &Project) -> io::Result<Option<Strin
     let running = docker.run(&["ps", "--quiet", "--no-trunc"], [""; 0])?;
     let others = running.lines().filter(|id| own.iter().all(|it| it.id != *id)).map(str::to_owned).collect();
     let stopped_at = own.iter().filter(|it| !it.runs()).map(|it| millis(&it.details.state.finished_at)).max();
-    // After `down`, nothing tells when the project has stopped.
+    // After `down`, no container is left to show when the project stopped.
     let Some(stopped_at) = stopped_at.or(own.is_empty().then_some(0)) else { return Ok(None) };
     let mut late = docker.inspect("container", &others)?;
     late.retain(|_, it| is_late(it, stopped_at));

@@ -12,7 +12,7 @@ use super::model::{Model, Mount};
 use super::relocated::is_plain;
 use crate::facts::replicated::resolved;
 
-/// What containers mount to see their host.
+/// The paths that containers mount to inspect their host.
 const OF_HOST: [&str; 7] =
     ["/run", "/dev", "/proc", "/sys", "/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo"];
 const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
@@ -39,7 +39,7 @@ pub(super) fn hazards(docker: Docker, model: &Model, images: &BTreeMap<String, V
                         Some(device) if options["o"].as_str().is_some_and(|it| it.contains("bind")) => {
                             Some(data_at(device)?)
                         }
-                        // A start links such a volume.
+                        // The next start creates the link for such a volume.
                         _ if let Some(path) = model.relocated.get(model.source(mount))
                             && found.is_none_or(is_plain) =>
                         {

@@ -1,5 +1,5 @@
-//! Finds the crash loop of a unit that is running just now. systemd forgets how a run has ended when it begins the next,
-//! so the journal has to tell.
+//! Detects the crash loop of a unit that is currently running. systemd forgets how a run has ended when it begins the
+//! next, so this reads the journal.
 
 use std::collections::BTreeSet;
 use std::sync::mpsc;
@@ -21,7 +21,7 @@ const EXITED: &str = "98e322203f7a4ed290d09fe03c09fe15";
 /// A run may log the exits of several commands before its end.
 const LINES: usize = 8 * CRASHES;
 
-/// Without an answer of the journal `until` then, the unit is not in a loop.
+/// Returns false unless the journal answers by `until`.
 pub(super) fn is_in_loop(unit: &Unit, until: Instant) -> bool {
     let is_young = unix_ms().saturating_sub(unit.started_us / 1000) < SETTLED_AFTER_MS;
     unit.restarts as usize >= CRASHES

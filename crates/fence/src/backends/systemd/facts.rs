@@ -18,7 +18,7 @@ use super::needs::Start;
 use super::properties::text;
 use crate::facts::ports;
 
-/// The daemon limits the time.
+/// The daemon enforces the time limit.
 pub(crate) fn of(resource: &Name, unit: &str) -> io::Result<Facts> {
     let settings =
         Systemd { unit: UnitName::new(unit).map_err(io::Error::other)?, kill_is_enough: Vec::new() };

@@ -1,4 +1,4 @@
-//! What the start of one service needs from the host, and what it creates itself.
+//! The paths that a service needs from the host to start, and the paths that it creates itself.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -32,7 +32,8 @@ pub(super) struct Start<'p> {
 }
 
 impl Start<'_> {
-    /// A lack is vital only if the ticket's start `is_started` by this service, and nothing could cure it on the way.
+    /// A missing item is vital only if the ticket's start runs this service (`is_started`), and no earlier step could
+    /// provide the item.
     pub(super) fn needs(&self, is_started: bool) -> Facts {
         let service = self.service;
         let is_vital = is_started && self.jobs.is_empty();
@@ -64,7 +65,7 @@ impl Start<'_> {
                 ["ExecStartPre", "ExecStart"].into_iter().flat_map(|it| commands(service, it)),
             );
             for (index, (program, ..)) in lines.iter().enumerate().filter(|(_, it)| !may_fail(it)) {
-                // An earlier command may build or fetch a program, but hardly one of the system's.
+                // An earlier command may build or fetch a program, but is unlikely to install one in /usr.
                 let is_first = index == 0 || !is_prepared || program.starts_with("/usr/");
                 files.push(needs::program(program, is_vital && is_first));
             }

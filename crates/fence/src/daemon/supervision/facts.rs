@@ -92,7 +92,7 @@ async fn collect(
         let (attempt, _never_cancelled) = attempt();
         let driver = step.with_levels(&mut resource.plan.drivers());
         for (name, mut fact) in driver.facts(attempt).await.unwrap_or_else(|why| failure(&why)) {
-            // An earlier step may provide it.
+            // An earlier hook may provide what a later one needs.
             if let Fact::Need { is_vital, .. } = &mut fact {
                 *is_vital &= index == 0;
             }
@@ -127,7 +127,7 @@ async fn collect(
     report
 }
 
-/// A comparison that cannot be made must not pass for one without differences.
+/// A comparison that fails must not look like one that has found no differences.
 fn failure(why: &BackendError) -> Facts {
     let text = format!("the facts for the comparison cannot be read: {why}");
     Fact::unanswered().into_iter().chain([("facts".to_owned(), Fact::Defect { text })]).collect()

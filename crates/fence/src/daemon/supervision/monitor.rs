@@ -264,7 +264,7 @@ fn watch(name: Name, file: PathBuf, done: mpsc::Sender<Completion>) -> oneshot::
 /// Why a service is down, and what may follow. The site acts on a failed start at once, and on a dead service
 /// `after` a time.
 fn with_forecast(why: &str, after: Option<Duration>, plan: &Plan) -> String {
-    // Members of release 0.2.0 count down from these words.
+    // Members of release 0.2.0 parse this text for their countdown.
     let next = after.map(|after| {
         let when = if after.is_zero() {
             "now".to_owned()

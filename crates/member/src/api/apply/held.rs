@@ -36,7 +36,7 @@ impl Candidate {
                 snapshot.holder(ticket).map(|it| series.api.shared.names.name(it)).unwrap_or_default()
             );
             alone.extend(ticket.has_no_deadline().then(|| held.clone()));
-            // An unreachable holder may be running it, and would give it up on its return.
+            // An unreachable holder may be running the ticket, and would give it up when it reconnects.
             let is_dropped = !new.tickets.contains_key(name) || new.is_manual(name) != old.is_manual(name);
             abandoned.extend((is_dropped && old.tickets.contains_key(name)).then_some(held));
         }

@@ -37,7 +37,7 @@ pub(super) fn report(
     let Some(State::Held(led)) = tickets.get(&head).map(|local| &local.state) else { return };
     let token = led.terms.token;
     let Some(local) = tickets.get(ticket) else { return };
-    // An essential ticket that has to start first has its own time. This one's begins after that start.
+    // An essential ticket that has to start first has its own time limit. This ticket's limit begins after that start.
     let is_awaited = |needed: &TicketName| {
         let runs =
             |it: &Local| matches!(&it.state, State::Held(tenure) if tenure.progress == Progress::Running);

@@ -54,8 +54,8 @@ pub(crate) struct Tenure {
     pub(crate) is_overdue: bool,
     /// Whether the service has stopped for a restart, and its start has not been ordered yet.
     pub(crate) has_stopped: bool,
-    /// The token of the lease before, until the service has started under this one. It is known only for
-    /// tickets with prerequisites, and not after a restart.
+    /// The token of the previous lease, until the service has started under this one. It is known only for tickets with
+    /// prerequisites, and not after a restart.
     pub(crate) unstarted_since: Option<Token>,
     /// Whether the service has been unmanaged since its last start. If it is down, it restarts here.
     pub(crate) was_unmanaged: bool,

@@ -1,4 +1,4 @@
-//! What the holder of a group's head knows about its essential followers.
+//! The state of a group's essential followers, as the holder of its head knows it.
 
 use alloc::collections::BTreeMap;
 
@@ -23,8 +23,8 @@ pub(super) struct Watch {
 pub(super) struct Follower {
     pub(super) running_since: Option<Boot>,
     pub(super) has_run: bool,
-    /// When the current outage has lasted too long. It ends only once the service has run for as long as it may
-    /// be down, so that a crash loop is one outage.
+    /// The deadline of the current outage. The outage ends only once the service has run for as long as it may be down,
+    /// so that a crash loop counts as one outage.
     pub(super) due: Option<Boot>,
     /// Whether the service has failed in this outage, so that the time of a start counts too.
     pub(super) has_failed: bool,
@@ -47,8 +47,8 @@ pub(super) enum Condition {
 }
 
 impl Follower {
-    /// This record after the follower has been seen in `condition`. `patience` is its `failover-after`.
-    /// `goes_back_after` replaces that for a follower that cannot start after a move.
+    /// This record, updated with the follower's `condition`. `patience` is its `failover-after`. `goes_back_after`
+    /// replaces that for a follower that cannot start after a move.
     pub(super) fn seen(
         self,
         now: Boot,

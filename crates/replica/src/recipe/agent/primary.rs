@@ -73,7 +73,7 @@ impl Primary {
                 tokio::join!(recipe.number("position", QUICK), recipe.is_guarded(QUICK));
             (position, is_guarded, false)
         };
-        // Writes are waiting, and the question to a host that is off would take seconds.
+        // Writes are waiting, and a query to a host that is off would take seconds.
         let standby = if is_disconnected {
             Err(Error::Blocked("it has disconnected".to_owned()))
         } else {
@@ -92,7 +92,7 @@ impl Primary {
         // A server that cannot be asked may still accept writes. Only synchronous ones are safe then.
         let is_guarded = if options.max_lag.is_some() { is_guarded } else { Ok(is_guarded?) };
         self.lag.observe(began, position.as_ref().ok().copied(), standby.as_ref().ok().copied());
-        // A standby that answers is not to blame for writes that this site cannot finish.
+        // Do not count time against a standby that answers while this site cannot finish its writes.
         let is_own_fault = standby.is_ok() && disks.trouble().await.is_some();
         if is_own_fault || disks.waited().await > options.standby_timeout / 4 {
             self.lag.excuse(Instant::now());

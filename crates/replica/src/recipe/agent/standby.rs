@@ -188,8 +188,8 @@ impl Standby {
             return Ok(pass.failing(&format!("it has stopped following {}", context.marks.peer)));
         }
         let (applied, pending) = server.recipe.backlog(QUICK).await?.unwrap_or_default();
-        // In asynchronous mode, a primary that is stopping takes the mark away, and waits for this site. One of
-        // 0.3.0 changes its role instead.
+        // In asynchronous mode, a stopping primary marks this site as out of sync, and waits for it. A primary of 0.3.0
+        // changes its role instead.
         let is_awaited = server.options.max_lag.is_some_and(|limit| {
             let has_lost_mark =
                 observed.own != Some(InSync::Yes) && self.in_sync_at.is_some_and(|at| at.elapsed() < limit);
@@ -251,7 +251,7 @@ impl Standby {
         let recipe = recipe.with("SITEGATE_DATA_SET", &data_set.map(|it| it.to_string()).unwrap_or_default());
         // Until the data is changed, `force` can still promote it.
         recipe.optional("fetch", SLOW).await?;
-        // A copy that has never been in sync has nothing of its own.
+        // A copy that has never been in sync has no writes that the primary lacks.
         let is_worthless =
             self.copied_at.is_some() && !server.has(Flag::WasPrimary) || server.has(Flag::Copying);
         if !is_worthless && !server.recipe.can("empty", QUICK).await? {

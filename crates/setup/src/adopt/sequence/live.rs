@@ -1,8 +1,8 @@
 //! The stages for services that never stop, and may have several hosts at a site.
 //!
-//! **A service is shielded only while every other site's plans are withheld.** It then runs whatever becomes of its ticket.
-//! So nothing hurries, and no host undoes anything by itself: an interrupted command leaves the service running, and its
-//! repeat goes on.
+//! **A service is shielded only while every other site's plans are withheld.** It then runs regardless of its ticket.
+//! So no step has a deadline, and no host undoes anything by itself: an interrupted command leaves the service running,
+//! and resumes when it is repeated.
 
 use std::collections::BTreeMap;
 
@@ -143,7 +143,7 @@ impl<R: Remote> Preparation<'_, R> {
         self.on_hosts(|at, is_first| at == site && is_first, stage, tickets)
     }
 
-    /// `selected` gets a host's site, and whether the host speaks for it.
+    /// `selected` gets a host's site, and whether the host acts for the whole site.
     fn on_hosts(&mut self, selected: impl Fn(&str, bool) -> bool, stage: Stage, tickets: &Names) -> Done {
         for index in (0..self.hosts.len()).filter(|_| !tickets.is_empty()) {
             let host = self.hosts[index].host;

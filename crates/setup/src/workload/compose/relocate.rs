@@ -34,7 +34,7 @@ const OF_HOST: [&str; 10] = [
 /// The room that a copy needs beyond a fifth of its size, for metadata and the first snapshots.
 const SPARE_BYTES: u64 = 128 << 20;
 
-/// What is left to do once the project has stopped.
+/// The steps that remain once the project has stopped.
 #[derive(Default)]
 pub(super) struct Relocated {
     /// Whether this site gets the project's files from another.
@@ -117,7 +117,7 @@ pub(super) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<Relo
     Ok(Relocated { arrives: false, folders, file: file.into() })
 }
 
-/// What works differently once the folder of `file` is a link into `subvolume`.
+/// The differences in behaviour once the folder of `file` is a link into `subvolume`.
 fn habits(file: &Path, subvolume: &Path) -> Vec<String> {
     let (folder, text) =
         (file.parent().unwrap_or(file).display(), std::fs::read_to_string(file).unwrap_or_default());
@@ -174,7 +174,7 @@ fn receive(plan: &mut Plan<'_>, file: &Path, project: &Project) -> io::Result<Re
     }
     if !folder.is_linked() && resolved(path) != resolved(&project.home) {
         refuse_immovable(&folder)?;
-        // Its containers are found by its files.
+        // A folder with a Compose file has to wait for the stop, which finds the containers through that file.
         if file.exists() { folders.push(folder) } else { link(plan, Phase::Configure, folder, file) }
     }
     Ok(Relocated { arrives: !file.exists(), folders, file: file.into() })

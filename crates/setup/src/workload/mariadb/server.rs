@@ -1,4 +1,4 @@
-//! What MariaDB reports about itself, before sitegate takes it over.
+//! MariaDB's report about itself, before sitegate takes it over.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};

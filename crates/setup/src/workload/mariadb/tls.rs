@@ -114,7 +114,7 @@ fn trust_peer(plan: &mut Plan<'_>, directory: &Path, trusted: &str, shared: &str
     if verifies(trusted) {
         return Ok(());
     }
-    // A CA outlasts the renewal of a certificate, so it comes first.
+    // A CA outlasts the renewal of a certificate, so try the system's CAs first.
     if let Some(bundle) = SYSTEM_BUNDLES.iter().find(|file| verifies(&public_part(file.as_ref()))) {
         plan.set_key("ca-file", bundle);
     } else if let Some(text) = [shared, authority, certificate].into_iter().find(|ca| verifies(ca)) {

@@ -136,7 +136,7 @@ impl Adoptable for Postgres {
 
     fn tend(&self, fenced: &FenceConfig) {
         for server in Installation::all(fenced).unwrap_or_default() {
-            // The restore may still be at work.
+            // Ignore a failure: a restore may still be running.
             let _ = server.stop_waiting_for_standby();
         }
     }

@@ -102,7 +102,7 @@ impl Site<'_> {
     /// sites in.
     pub(super) fn takes_back(&self, now: Now, ticket: &TicketName, local: &Local) -> bool {
         let has_failed_check = matches!(local.readiness, Readiness::Failed(_));
-        // Its database may still be starting. Other sites wait no longer for that than for a dead holder.
+        // The site's database may still be starting. Other sites wait no longer for that than for a dead holder.
         let is_excused = || local.excused_until.is_none_or(|until| now.boot < until);
         let is_vacated =
             || self.cx.intent(ticket).is_some_and(|intent| intent.vacate >= self.own_tenure(ticket));
@@ -119,8 +119,8 @@ impl Site<'_> {
             && self.would_hold(now, ticket, local).is_some()
     }
 
-    /// Whether this site has lost its lease in a crash, is able again, and may have data that the others lack.
-    /// Replicated data has prerequisites.
+    /// Whether this site has lost its lease in a crash, has recovered, and may have data that the others lack. Tickets
+    /// with replicated data are recognised by their prerequisites.
     fn has_newest_data(&self, ticket: &TicketName) -> bool {
         let is_inherited =
             |it: &Tenancy| it.site == self.cx.me() && it.incarnation != self.cx.life.incarnation;
@@ -238,8 +238,8 @@ impl Site<'_> {
         }
     }
 
-    /// Whether this site hears no quorum, and its round for the ticket has ended. It may be deaf but not mute, and
-    /// then a higher ballot would only outbid the sites that can win.
+    /// Whether this site has lost quorum, and its round for the ticket has ended. It may be able to send but not to
+    /// receive, and then a higher ballot would only outbid the sites that can win.
     fn has_tried_without_quorum(&self, ticket: &TicketName) -> bool {
         if !self.heartbeats.has_lost_quorum() || self.proposer.round_for(ticket).is_some() {
             return false;
