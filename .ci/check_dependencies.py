@@ -13,7 +13,7 @@ LINE = re.compile(r"^- `([\w-]+)`: \S")
 
 def declared() -> dict[Path, tuple[str, set[str]]]:
     """Each package's directory, name, and dependencies that are not of this workspace."""
-    directories = [ROOT, *sorted(ROOT.glob("crates/*/")), ROOT / "arbitrator", ROOT / "fuzz", ROOT / "xtask"]
+    directories = [ROOT, *sorted(ROOT.glob("crates/*/*/")), ROOT / "arbitrator", ROOT / "fuzz", ROOT / "xtask"]
     packages = {}
     for directory in directories:
         parsed = tomllib.loads((directory / "Cargo.toml").read_text())

@@ -23,7 +23,7 @@ COMMENT = re.compile(r"(?:^|[^:])//.*")
 SOURCE = re.compile(r"`([\w./-]+\.(?:rs|py|sql))`|(?<![\w./-])((?:[\w-]+/)+[\w-]+\.rs)\b")
 STATIC = re.compile(r"^\s*(?:pub(?:\([^)]*\))? )?static (?:mut )?[A-Z_]+", re.MULTILINE)
 CLOCK = re.compile(r"\b(?:Instant|SystemTime|Utc|Local)::now\b|\bclock_gettime\b")
-CLOCKLESS = ("crates/assess/src", "crates/protocol/src", "crates/sans-io/src", "crates/deadman/src", "crates/types/src")
+CLOCKLESS = ("crates/state-machines/",)
 PATH = re.compile(r"`([\w.-]+(?:/[\w.-]*)*(?:/|\.rs))`")
 
 
@@ -85,7 +85,7 @@ def paths() -> list[str]:
 
 def quotes() -> list[str]:
     """What docs/dev/protocol.md quotes of golden traces, without their times."""
-    told = "".join(trace.read_text() for trace in tracked("crates/simulator/tests/*trace/*.txt"))
+    told = "".join(trace.read_text() for trace in tracked("crates/testing/simulator/tests/*trace/*.txt"))
     quoted = re.findall(r"^(?:paris|lyon|tiebreak) .*", (ROOT / "docs/dev/protocol.md").read_text(), re.MULTILINE)
     return [f"docs/dev/protocol.md: no trace has: {line}" for line in quoted if f" ms  {line}\n" not in told]
 
@@ -127,11 +127,10 @@ def code(*patterns: str) -> str:
 def state() -> list[str]:
     """Global state of what ships, against what docs/dev/architecture.md owns up to."""
     allowed = re.findall(r"`([^`]+\.rs)`", section((ROOT / "docs/dev/architecture.md").read_text(), "**Global state**"))
-    tools = ("crates/simulator/", "crates/mutant/", "crates/test-support/")
     found = set()
     for path in tracked("crates/*/src/*.rs", "src/*.rs", "arbitrator/*.rs"):
         name = str(path.relative_to(ROOT))
-        if not name.startswith(tools) and "/tests" not in name and STATIC.search(product(path)):
+        if not name.startswith("crates/testing/") and "/tests" not in name and STATIC.search(product(path)):
             found.add(name)
     wrong = [f"{name}: global state that docs/dev/architecture.md does not name" for name in sorted(found - set(allowed))]
     return wrong + [f"docs/dev/architecture.md: {name} has no global state" for name in allowed if name not in found]
@@ -177,7 +176,7 @@ def packages() -> list[str]:
 def words() -> list[str]:
     """The journal has the kinds that its page lists. A test of the package `api` writes the reference of the API."""
     api = (ROOT / "docs/dev/journal.md").read_text()
-    kinds = set(re.findall(r'^    "([a-z-]+)" \w+\(', (ROOT / "crates/journal/src/content.rs").read_text(), re.MULTILINE))
+    kinds = set(re.findall(r'^    "([a-z-]+)" \w+\(', (ROOT / "crates/os/journal/src/content.rs").read_text(), re.MULTILINE))
     listed = set(re.findall(r"`([a-z-]+)`", re.search(r"Common kinds: ([^.]*)\.", api)[1]))
     return [f"docs/dev/journal.md: the journal has no kind {kind}" for kind in listed - kinds]
 
@@ -192,10 +191,10 @@ def listed() -> list[str]:
 
     api, internals, protocol = ((ROOT / "docs" / name).read_text() for name in ("openapi.json", "dev/internals.md", "dev/protocol.md"))
     wrong = []
-    for route in names(r'\.route\(\s*"([^"{]+)', "crates/member/src/*.rs", "crates/site/src/*.rs"):
+    for route in names(r'\.route\(\s*"([^"{]+)', "crates/members/member/src/*.rs", "crates/members/site/src/*.rs"):
         if f'"{route}' not in api and f" {route}" not in internals:
             wrong.append(f"neither docs/openapi.json nor docs/dev/internals.md lists {route}")
-    states = "".join(names(r"(?s)enum State \{(.*?)\n\}", "crates/protocol/src/*/ticket.rs"))
+    states = "".join(names(r"(?s)enum State \{(.*?)\n\}", "crates/state-machines/protocol/src/*/ticket.rs"))
     for state in re.findall(r"^    ([A-Z]\w+)", states, re.MULTILINE):
         if f"| `{state}` |" not in protocol:
             wrong.append(f"docs/dev/protocol.md: a ticket's state {state} is not listed")

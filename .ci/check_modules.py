@@ -110,7 +110,7 @@ def cycles(graph):
 
 
 def main():
-    sources = [ROOT / "src", ROOT / "arbitrator/src", ROOT / "fuzz/src", ROOT / "xtask/src", *sorted(ROOT.glob("crates/*/src"))]
+    sources = [ROOT / "src", ROOT / "arbitrator/src", ROOT / "fuzz/src", ROOT / "xtask/src", *sorted(ROOT.glob("crates/*/*/src"))]
     wrong = []
     for src in sources:
         graph = imports(src)

@@ -8,10 +8,10 @@ import check_documents as documents
 
 
 class Sources(unittest.TestCase):
-    known = documents.endings([".ci/run.py", "crates/member/src/suspicion.rs"])
+    known = documents.endings([".ci/run.py", "crates/members/member/src/suspicion.rs"])
 
     def test_a_file_is_named_by_the_end_of_its_path(self):
-        text = "see `suspicion.rs`, `src/suspicion.rs`, crates/member/src/suspicion.rs and `.ci/run.py`"
+        text = "see `suspicion.rs`, `src/suspicion.rs`, crates/members/member/src/suspicion.rs and `.ci/run.py`"
         self.assertEqual(documents.missing(text, self.known), [])
 
     def test_a_file_that_was_moved_is_missed(self):

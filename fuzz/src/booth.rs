@@ -24,8 +24,8 @@ pub fn run(bytes: &[u8]) {
 #[must_use]
 pub fn seeds() -> Vec<(String, Vec<u8>)> {
     let files = [
-        include_str!("../../crates/booth/src/tests/good.txt"),
-        include_str!("../../crates/booth/src/tests/broken.txt"),
+        include_str!("../../crates/tools/booth/src/tests/good.txt"),
+        include_str!("../../crates/tools/booth/src/tests/broken.txt"),
     ];
     let parts = files.iter().flat_map(|text| text.split("=== ").skip(1));
     parts

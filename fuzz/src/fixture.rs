@@ -10,7 +10,7 @@ use sitegate_member::tls::MemberTls;
 use sitegate_protocol::MemberId;
 use tokio::runtime::{Builder, Runtime};
 
-#[path = "../../crates/member/tests/support/authority.rs"]
+#[path = "../../crates/members/member/tests/support/authority.rs"]
 #[allow(dead_code, unreachable_pub, clippy::expect_used, reason = "only some of it is needed here")]
 mod authority;
 
@@ -18,7 +18,7 @@ use authority::Authority;
 
 /// Sites paris and lyon, arbitrator tiebreak.
 pub(crate) const FORMATION: &str = concat!(
-    include_str!("../../crates/member/tests/acme.toml"),
+    include_str!("../../crates/members/member/tests/acme.toml"),
     "\n[ticket-defaults]\nacquire-after = \"45s\"\n[ticket.db]\n[ticket.web]\n"
 );
 
@@ -73,12 +73,12 @@ pub(crate) fn one_way(bytes: &[u8]) -> OneWay {
     tokio::io::join(std::io::Cursor::new(bytes.to_vec()), tokio::io::sink())
 }
 
-/// The messages that `crates/member/tests/golden` has, by name.
+/// The messages that `crates/members/member/tests/golden` has, by name.
 pub(crate) fn golden() -> impl Iterator<Item = (String, Vec<u8>)> {
     let versions = [
-        include_str!("../../crates/member/tests/golden/version-1.txt"),
-        include_str!("../../crates/member/tests/golden/version-3.txt"),
-        include_str!("../../crates/member/tests/golden/version-4.txt"),
+        include_str!("../../crates/members/member/tests/golden/version-1.txt"),
+        include_str!("../../crates/members/member/tests/golden/version-3.txt"),
+        include_str!("../../crates/members/member/tests/golden/version-4.txt"),
     ];
     versions.into_iter().flat_map(str::lines).filter(|line| !line.starts_with('#')).filter_map(|line| {
         let (name, hex) = line.split_once(": ")?;

@@ -79,7 +79,7 @@ fn edited(file: &[u8], edits: &[u8]) -> Vec<u8> {
 
 /// A damaged store of format 3, which has a write-ahead log, is migrated or refused.
 fn migrated(edits: &[u8]) {
-    let file = edited(include_bytes!("../../crates/member/tests/stores/format-3.redb"), edits);
+    let file = edited(include_bytes!("../../crates/members/member/tests/stores/format-3.redb"), edits);
     if let Err(error) = Store::open_copy(&file, InMemoryBackend::new(), &owner()) {
         refused(&error);
     }

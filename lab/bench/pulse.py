@@ -24,7 +24,7 @@ SENDER, ECHO = 1, 2
 FIRST_PORT = 20000
 PERIOD_S = 0.3
 EXPIRE_S = 3
-# TCP_THIN_LINEAR_TIMEOUTS of tcp(7), as crates/member/src/peers/tcp.rs sets it.
+# TCP_THIN_LINEAR_TIMEOUTS of tcp(7), as crates/members/member/src/peers/tcp.rs sets it.
 THIN = ",setsockopt-int=6:16:1"
 
 

@@ -1,4 +1,4 @@
-"""What a fence daemon has published: for what it is armed, and until when (crates/backend/src/leases.rs has the format)."""
+"""What a fence daemon has published: for what it is armed, and until when (crates/fencing/backend/src/leases.rs has the format)."""
 
 from collections import namedtuple
 

@@ -13,6 +13,6 @@ class Symptoms(unittest.TestCase):
         self.assertEqual({name for name in SYMPTOMS if "@" not in name}, set(KINDS))
 
     def test_every_problem_exists(self):
-        known = set(re.findall(r'= "([a-z-]+)",', (ROOT / "crates/api/src/problem.rs").read_text()))
+        known = set(re.findall(r'= "([a-z-]+)",', (ROOT / "crates/tools/api/src/problem.rs").read_text()))
         named = {problem for symptom in SYMPTOMS.values() for problem in (symptom.problem, *symptom.instead.values()) if problem}
         self.assertEqual(named - known, set())

@@ -10,7 +10,7 @@ use sitegate_setup::pki::FormationCertificates;
 use tempfile::TempDir;
 
 const FORMATION: &str = concat!(
-    include_str!("../../crates/member/tests/acme.toml"),
+    include_str!("../../crates/members/member/tests/acme.toml"),
     r#"
 [ticket.db]
 acquire-after = "45s"

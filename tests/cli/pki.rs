@@ -13,7 +13,7 @@ use sitegate_member::tls::{Credentials, Principal};
 use sitegate_setup::pki::{Authority, FormationCertificates, PkiCommand, PkiError, run};
 use tempfile::TempDir;
 
-const FORMATION: &str = include_str!("../../crates/member/tests/acme.toml");
+const FORMATION: &str = include_str!("../../crates/members/member/tests/acme.toml");
 
 #[derive(Parser)]
 struct Cli {

@@ -209,7 +209,7 @@ fn the_configuration_of_the_install_guide_is_good() {
     assert_eq!((&checked["me"], &checked["tickets"][0]["name"]), (&"paris".into(), &"db".into()));
 }
 
-const MEMBERS: &str = include_str!("../../crates/member/tests/acme.toml");
+const MEMBERS: &str = include_str!("../../crates/members/member/tests/acme.toml");
 
 #[test]
 fn the_exit_code_does_not_depend_on_a_reader() {

@@ -10,11 +10,16 @@ from formation import expect
 CRATES = ("sitegate_api", "sitegate_client", "sitegate_fence_client", "tokio")
 
 
+def files_of_release(start: str) -> list[str]:
+    """The release's files whose path begins with `start` from their package's folder on, wherever below crates/ that is."""
+    return [file for file in git("ls-tree", "-r", "--name-only", LAST_RELEASE, "crates").split() if f"/{start}" in file]
+
+
 def compiles(directory: Path, build: Build) -> None:
     """Type-checks programs for the release against the libraries of `build`, as a user's package would see them."""
     directory.mkdir()
     example = directory / "replicated.rs"
-    example.write_text(released("crates/client/examples/replicated.rs"))
+    example.write_text(released(files_of_release("client/examples/replicated.rs")[0]))
     names = directory / "api_names.rs"
     names.write_text(api_names())
     libraries = [f"--extern={crate}={build.libraries[crate]}" for crate in CRATES]
@@ -28,7 +33,7 @@ def compiles(directory: Path, build: Build) -> None:
 def api_names() -> str:
     """A program that names every public field and variant of the release's `sitegate-api`."""
     lines = []
-    for file in git("ls-tree", "-r", "--name-only", LAST_RELEASE, "crates/api/src").split():
+    for file in files_of_release("api/src/"):
         text, module = released(file), "sitegate_api" + "::postgres" * file.endswith("/postgres.rs")
         for name, body in re.findall(r"^pub struct (\w+) \{$(.*?)^\}", text, re.MULTILINE | re.DOTALL):
             lines += [f"|it: {module}::{name}| it.{field}" for field in re.findall(r"^    pub (\w+):", body, re.MULTILINE)]
@@ -44,10 +49,10 @@ def api_names() -> str:
 
 def wire_is_recorded() -> None:
     """`cargo test` holds the code to these files, for rare messages too. This holds the files to the release."""
-    files = git("ls-tree", "-r", "--name-only", LAST_RELEASE, "crates/member/tests/golden").split()
-    versions = [file for file in files if Path(file).name.startswith("version-")]
+    versions = files_of_release("member/tests/golden/version-")
     expect(versions, "cannot find the recorded wire of the last release")
     for file in versions:
-        kept = (ROOT / file).read_text().splitlines() if (ROOT / file).exists() else []
+        ours = ROOT / "crates/members/member/tests/golden" / Path(file).name
+        kept = ours.read_text().splitlines() if ours.exists() else []
         changed = [line.split(":")[0] for line in released(file).splitlines() if not line.startswith("#") and line not in kept]
         expect(not changed, f"the wire has changed without a new version: {', '.join(changed)} in {file}")

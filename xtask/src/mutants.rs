@@ -9,7 +9,7 @@ use std::time::Instant;
 use crate::cargo::{cargo, output, succeed, target_directory, tree};
 use crate::error::Error;
 
-/// The variable that names the bug to plant, which `crates/mutant` reads.
+/// The variable that names the bug to plant, which `crates/testing/mutant` reads.
 const VARIABLE: &str = "SITEGATE_MUTANT";
 /// The test filters that select scenes. The simulator's other tests count events exactly, so any change fails
 /// them and proves nothing.
