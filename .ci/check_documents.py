@@ -159,18 +159,22 @@ def dependencies(cargo: str) -> tuple[str, set[str]]:
     return short, {name.removeprefix("sitegate-") for name in names}
 
 
-def arrows(text: str) -> dict[str, set[str]]:
-    """What a document shows of dependencies: `a ──► b, c (a remark)`."""
-    lines = re.findall(r"^([a-z-]+) +──► ([a-z, -]+)", text, re.MULTILINE)
-    return {name: {to.strip() for to in many.split(",")} for name, many in lines}
+def layers(text: str) -> tuple[list[str], set[str]]:
+    """The layers in a document's picture, from the top, and the packages in its box."""
+    boxed = " ".join(re.findall(r"│ ([a-z][a-z, -]*)│$", text, re.MULTILINE))
+    return re.findall(r"^[├└]─► ([a-z-]+)/", text, re.MULTILINE), set(re.findall(r"[a-z-]+", boxed))
 
 
 def packages() -> list[str]:
-    shown = arrows((ROOT / "docs/dev/architecture.md").read_text())
-    there = dict(dependencies(path.read_text()) for path in tracked("Cargo.toml", "crates/*/Cargo.toml", "arbitrator/Cargo.toml"))
-    names = sorted(shown.keys() | there.keys())
-    return [f"docs/dev/architecture.md: {name} depends on {', '.join(sorted(there.get(name, set()))) or 'nothing'}"
-            for name in names if shown.get(name, set()) != there.get(name, set())]
+    order, shared = layers((ROOT / "docs/dev/architecture.md").read_text())
+    found = [(path.parent.parent.name, *dependencies(path.read_text())) for path in tracked("crates/*/Cargo.toml")]
+    if missing := {layer for layer, _, _ in found} ^ set(order):
+        return [f"docs/dev/architecture.md: the picture and crates/ differ in {layer}" for layer in missing]
+    depth = {name: order.index(layer) for layer, name, _ in found}
+    upward = [(name, to) for _, name, needed in found for to in needed if depth.get(to, -1) < depth[name]]
+    wrong = [f"{name} depends on {to}, which is in a higher layer" for name, to in upward if to not in shared]
+    wrong += [f"no lower layer depends on {name}" for name in shared - {to for _, to in upward}]
+    return [f"docs/dev/architecture.md: {text}" for text in wrong]
 
 
 def words() -> list[str]:

@@ -40,9 +40,9 @@ class Code(unittest.TestCase):
 
 
 class Dependencies(unittest.TestCase):
-    def test_arrows_are_read_without_their_remarks(self):
-        text = "member  ──► host, fence-client\nshell ──► protocol (the macro, too)\n"
-        self.assertEqual(documents.arrows(text), {"member": {"host", "fence-client"}, "shell": {"protocol"}})
+    def test_a_picture_gives_layers_and_shared_packages(self):
+        text = "├─► tools/  inspect ─► │ api, fence-client, │\n│          │ check │\n└─► os/  files\n"
+        self.assertEqual(documents.layers(text), (["tools", "os"], {"api", "fence-client", "check"}))
 
     def test_a_manifest_gives_names_of_the_workspace(self):
         manifest = "[package]\nname = \"sitegate-a\"\n[dependencies]\nsitegate-b = {}\nserde = \"1\"\n[dev-dependencies]\nsitegate-c = {}"
