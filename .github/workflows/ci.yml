@@ -44,7 +44,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v3
-        if: matrix.step == 'kubernetes' || matrix.step == 'lint'
+        if: contains(fromJSON('["lint", "documents", "dependencies", "kubernetes"]'), matrix.step)
       - name: Prepare the container
         run: |
           git config --system --add safe.directory "$GITHUB_WORKSPACE"

@@ -60,4 +60,5 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v3
       - run: .ci/deny advisories

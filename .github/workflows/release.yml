@@ -20,6 +20,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v3
       - name: Prepare the container
         run: |
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
