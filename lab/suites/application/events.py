@@ -179,7 +179,8 @@ def fill_disk(role: str, wiki: Wiki, *sites: Host) -> None:
 
 def fill_both_disks(wiki: Wiki, holder: Host, standby: Host) -> None:
     with wiki.disks[standby].full(), wiki.disks[holder].full():
-        for _ in range(2 * FAILOVER_S):
+        # MariaDB retries a write once a minute (docs/mariadb.md), so this ends half way between two retries.
+        for _ in range(3 * FAILOVER_S):
             expect(wiki.lab.tiebreak.ticket("db")["holder"] != standby.name, "the ticket does not go to a full disk")
             time.sleep(1)
 
