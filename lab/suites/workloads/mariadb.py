@@ -39,6 +39,7 @@ COUNT_CROWD = "mariadb -Ne \"SELECT count(*) FROM information_schema.processlist
 # A pass may hold the connection for a moment. The 20 s cover the replacement of the agent's shell.
 LOG_IN_OFTEN = """log_in() { for _ in $(seq 10); do mariadb -e 'DO 0' 2>/dev/null && return; sleep 0.1; done; echo refused; }
 for _ in $(seq 20); do log_in; sleep 1; done"""
+COUNT_ABORTED = "mariadb -Ne \"SHOW GLOBAL STATUS LIKE 'Aborted_clients'\""
 RAISE_LIMIT = "mariadb -e 'SET GLOBAL max_connections = DEFAULT'"
 EXPIRE_S, ACQUIRE_AFTER_S = 4, 5
 # A fault lasts for a moment, past the standby's timeout, or past a failover.
@@ -225,7 +226,10 @@ def connections(lab: MariadbLab) -> dict[str, Any]:
     # Only a new connection shows a locked account, an expired certificate or a closed port.
     connects = "mariadb -Ne \"SELECT total_connections FROM information_schema.user_statistics WHERE user = 'sitegate'\""
     standby.run("mariadb", "-e", "SET GLOBAL userstat = ON")
+    aborted = standby.sh(COUNT_ABORTED)
     until("the primary's agent connects for each pass", lambda: int(standby.sh(connects) or 0) >= 8, 14)
+    until("both agents have replaced their shells", lambda: int(standby.sh(connects)) >= 20, PATIENCE_S)
+    expect(standby.sh(COUNT_ABORTED) == aborted, "the agents' clients log out, so that the server logs no warning")
     lab.is_paused = False
     return {}
 

@@ -60,6 +60,12 @@ impl Shell {
         self.began.elapsed() >= LIFE
     }
 
+    /// Lets the recipe's clients log out with the verb `close`, since a server logs each client that is killed.
+    pub(super) async fn close(mut self) {
+        // A recipe without clients lacks the verb.
+        let _ = self.run("close").await;
+    }
+
     /// Runs a verb. After an error, or if the future is dropped, the shell must not be used again.
     pub(super) async fn run(&mut self, verb: &str) -> io::Result<Exit> {
         self.verbs.write_all(format!("{verb}\n").as_bytes()).await?;

@@ -118,8 +118,11 @@ impl Recipe {
             built_in::find(&self.program).filter(|_| is_frequent && arguments.is_empty())
             && let Some(Ok(mut place)) = self.shell.as_deref().map(Mutex::try_lock)
         {
+            if let Some(old) = place.take_if(|shell| shell.is_old()) {
+                old.close().await;
+            }
             // Take the shell out while it works, so that cancelling the verb drops and kills it.
-            let mut shell = match place.take().filter(|shell| !shell.is_old()) {
+            let mut shell = match place.take() {
                 Some(shell) => shell,
                 None => {
                     Shell::start(self.command_of(&["/bin/bash", "-c", SERVE, &self.program]), script).await?
