@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use sitegate_api::{Cause, Event, EventKind, Impact, Problem, ProblemId, Severity};
 use sitegate_host::clock::length;
 
@@ -26,7 +26,15 @@ const IDS_MAX: usize = 16;
 
 /// The open incidents, oldest first. Call [`Alarms::update`] after each change of the problems, and regularly while any is open.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Alarms(Vec<Alarm>);
+pub(crate) struct Alarms(#[serde(deserialize_with = "load")] Vec<Alarm>);
+
+/// Drops the incidents that only other members have announced. Such an incident ends without an event, so its end is not
+/// saved. A new page under its id would never be resolved, because receivers have seen the end already.
+fn load<'de, D: Deserializer<'de>>(saved: D) -> Result<Vec<Alarm>, D::Error> {
+    let mut alarms = Vec::<Alarm>::deserialize(saved)?;
+    alarms.retain(|alarm| alarm.announced.as_ref().is_none_or(|it| !it.id.is_empty()));
+    Ok(alarms)
+}
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Alarm {

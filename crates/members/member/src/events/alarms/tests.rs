@@ -132,6 +132,20 @@ fn a_member_leaves_its_own_restart_to_the_others_unless_an_outage_follows() {
 }
 
 #[test]
+fn a_second_crash_is_not_announced_under_the_id_of_the_first() {
+    let first = example("member-restarted", "paris", None);
+    let second = [Problem { occurrence: "second".into(), severity: Severity::Critical, ..first.clone() }];
+    let mut saved = Alarms::default();
+    saved.note_own_restart(&[first], "paris", 0);
+    let mut alarms: Alarms = serde_json::from_value(serde_json::to_value(saved).unwrap()).unwrap();
+    let events = (60..65).flat_map(|at| {
+        alarms.note_own_restart(&second, "paris", at * 1000);
+        alarms.update(&second, None, at * 1000)
+    });
+    assert_eq!(Vec::from_iter(events.map(|it| it.id)), [format!("critical:incident:{}", key(&second[0]))]);
+}
+
+#[test]
 fn a_blackout_ends_only_when_the_tickets_run_again() {
     let (lost, mut alarms) = ([example("quorum-lost", "paris", None)], Alarms::default());
     // The member is off for an hour, recovers its state, and then waits for the services.
