@@ -39,7 +39,7 @@ COUNT_CROWD = "mariadb -Ne \"SELECT count(*) FROM information_schema.processlist
 # A pass may hold the connection for a moment. The 20 s cover the replacement of the agent's shell.
 LOG_IN_OFTEN = """log_in() { for _ in $(seq 10); do mariadb -e 'DO 0' 2>/dev/null && return; sleep 0.1; done; echo refused; }
 for _ in $(seq 20); do log_in; sleep 1; done"""
-COUNT_ABORTED = "mariadb -Ne \"SHOW GLOBAL STATUS LIKE 'Aborted_clients'\""
+COUNT_ABORTED = "journalctl --unit=mariadb | grep -c \"Aborted connection.*user: 'sitegate\" || true"
 RAISE_LIMIT = "mariadb -e 'SET GLOBAL max_connections = DEFAULT'"
 EXPIRE_S, ACQUIRE_AFTER_S = 4, 5
 # A fault lasts for a moment, past the standby's timeout, or past a failover.
