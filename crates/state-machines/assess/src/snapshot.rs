@@ -429,6 +429,7 @@ mod tests {
         assert_eq!((counts.not_running, counts.failing), (0, 0));
 
         let local = LocalView {
+            takes_back: false,
             stops_after_failure: false,
             renews_itself: false,
             drill: false,

@@ -177,6 +177,8 @@ pub struct LocalView {
     pub stops_after_failure: bool,
     /// Whether the site renews the lease without a quorum.
     pub renews_itself: bool,
+    /// Whether the site has lost its lease only for lack of a quorum, and is acquiring the ticket again.
+    pub takes_back: bool,
     /// Whether a drill is running.
     pub drill: bool,
     /// The deadline that the fence daemon has acknowledged, unless the ticket is in a cohort.

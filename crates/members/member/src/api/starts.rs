@@ -150,6 +150,7 @@ impl Stage {
         match (local.state, error) {
             (LocalState::Held, Some(error)) => Self::Failed(error),
             (LocalState::Held, None) if !local.starting => Self::Started,
+            (LocalState::Stopped, None) if local.takes_back && is_holder => Self::Starting,
             (LocalState::Stopping | LocalState::Fencing | LocalState::Stopped, error) => Self::GivenUp(error),
             (LocalState::Idle, error) if !is_holder => Self::GivenUp(error),
             _ => Self::Starting,
@@ -200,6 +201,7 @@ mod tests {
             let resting = false;
             let check = CheckState::None;
             let local = LocalView {
+                takes_back: state == LocalState::Stopped && starting,
                 stops_after_failure: false,
                 renews_itself: false,
                 drill: false,
@@ -222,6 +224,9 @@ mod tests {
         assert_eq!(stage(LocalState::Held, true, Some(1)), Stage::Starting);
         assert_eq!(stage(LocalState::Held, true, Some(257)), Stage::Failed("no space".into()));
         assert_eq!(stage(LocalState::Fencing, true, None), Stage::GivenUp(None));
+        // The site has lost its lease in an outage, and takes the ticket back.
+        assert_eq!(stage(LocalState::Stopped, true, None), Stage::Starting);
+        assert_eq!(stage(LocalState::Stopped, false, None), Stage::GivenUp(None));
         assert_eq!(stage(LocalState::Idle, false, Some(257)), Stage::GivenUp(Some("no space".into())));
     }
 }

@@ -135,6 +135,7 @@ impl Node {
     fn put(&mut self, name: &TicketName, view: &TicketView, failing: bool) {
         let is_holder = view.ownership.held().is_some_and(|tenancy| tenancy.site == self.snapshot.view.me);
         let local = LocalView {
+            takes_back: false,
             stops_after_failure: false,
             renews_itself: false,
             drill: false,

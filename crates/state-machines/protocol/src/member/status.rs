@@ -119,6 +119,7 @@ pub(super) fn local(cx: &Context, tickets: &Locals, ticket: &TicketName) -> Loca
             .state
             .tenure()
             .is_some_and(|tenure| matches!(tenure.progress, Progress::Waiting | Progress::Unfit(_))),
+        takes_back: matches!(local.state, State::Idle) && local.lapsed,
         stops_after_failure: is_stopping && group.any(has_failed),
         renews_itself: local.state.tenure().is_some_and(|tenure| tenure.renews_itself),
         drill: local.drill.is_some(),
