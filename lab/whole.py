@@ -34,7 +34,7 @@ TOOLS = {
     "release": ('RELEASE=3b42b4c python3 tests/release --build-only && ln -s "$PWD"/target/releases/3b42b4c*/target/debug "$0"', ""),
 }
 # The Debian packages that scenarios need, beside those that their suites declare.
-MORE_PACKAGES = "apache2 etcd-client etcd-server nginx pgbackrest python3-pika python3-venv rabbitmq-server redis-server"
+MORE_PACKAGES = "apache2 etcd-client etcd-server linux-perf nginx pgbackrest python3-pika python3-venv rabbitmq-server redis-server"
 
 
 def runs() -> dict[str, tuple[str, str]]:
