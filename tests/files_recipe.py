@@ -223,7 +223,7 @@ class FilesRecipe(unittest.TestCase):
         self.standby.run("rejoin")
 
     def swap(self):
-        """Promotes the standby, without a word to the primary."""
+        """Promotes the standby, without telling the primary."""
         self.primary, self.standby = self.standby, self.primary
         reboot(self.standby)
         self.primary.promote()

@@ -1,4 +1,4 @@
-"""What a receiver with `events = "incidents"` has got during an event, and whether that fits what the clients have seen."""
+"""Checks the messages that a receiver with `events = "incidents"` got during an event against what the clients saw."""
 
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
@@ -42,7 +42,7 @@ def unended(messages: Sequence[Message]) -> set[str]:
 
 
 def is_same_cause(one: dict[str, Any], other: dict[str, Any]) -> bool:
-    """Whether two problems are one. A holder that has lost its tickets is still unreachable."""
+    """Whether two problems are the same. A holder that has lost its tickets is still unreachable."""
     are_absences = all(it["id"].endswith("-unreachable") for it in (one, other))
     return bool(one["member"] == other["member"] and (are_absences or one["text"] == other["text"]))
 

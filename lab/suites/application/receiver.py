@@ -46,7 +46,7 @@ class Receiver:
         return Message(time.monotonic(), event["id"], event["sender"], event["text"], cause_lasts)
 
     def lasts(self, cause: dict[str, Any]) -> bool:
-        """By the arbitrator's problems, unless that is off."""
+        """Judged by the arbitrator's problems, unless the arbitrator is off."""
         if self.lab.tiebreak not in self.switched_off:
             # The host may go off during the call.
             with contextlib.suppress(RuntimeError, subprocess.TimeoutExpired):

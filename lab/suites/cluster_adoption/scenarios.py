@@ -62,7 +62,7 @@ def undone(lab: Clusters) -> None:
 
 
 def interrupt(lab: Clusters, strike: Strike, moments: list[Moment]) -> None:
-    """Strikes at each moment. A command is repeated to its end before the next one begins."""
+    """Injects the fault at each moment. A command is repeated to its end before the next one begins."""
     node = lab.hosts["paris2"]
     for (command, sign), following in zip(moments, [*moments[1:], ("", "")], strict=True):
         lab.desk.run("systemd-run", "--unit=command", "--collect", "--setenv=HOME=/root", "sh", "-c", f"cd {DESK}; {command}")

@@ -192,7 +192,7 @@ def major_upgrade(shop: Shop) -> None:
 
 
 def sidecar(shop: Shop) -> None:
-    """A permanent container that uses a volume holds no move up, and none of its later writes vanishes."""
+    """A permanent container that uses a volume does not delay a move, and none of its later writes vanishes."""
     old = shop.holder
     shell(old, "docker run -d --name sidecar --restart always --network none -v /usr:/usr:ro -v git:/git localhost/shop sleep 999")
     shop.swap()
