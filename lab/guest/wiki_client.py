@@ -7,7 +7,9 @@ It gives a request up after SECONDS. The user Slow only edits, with requests tha
 the file `resting` is beside LOG.
 """
 
+import hashlib
 import http.client
+import itertools
 import json
 import socket
 import sys
@@ -46,6 +48,16 @@ def change(action: str, **fields: str) -> str:
     return "" if answer.get(action, {}).get("result") == "Success" else json.dumps(answer)
 
 
+def folder_of(name: str) -> str:
+    return hashlib.md5(name.encode(), usedforsecurity=False).hexdigest()[0]
+
+
+def upload_name(user: str, number: int) -> str:
+    """Keeps each user in a hashed folder of their own. Of two simultaneous uploads into one, MediaWiki may fail one over its lock file."""
+    names = (f"{user}-{number}-{attempt}.txt" for attempt in itertools.count())
+    return next(name for name in names if folder_of(name) == folder_of(user))
+
+
 def work(log: Path, user: str) -> None:
     end, number = time.monotonic() + LIFE_S, 0
     while (sent := time.monotonic()) < end:
@@ -60,7 +72,7 @@ def work(log: Path, user: str) -> None:
             name = f"{user}-{number}"
             error = change("edit", title=user, text=name, summary=name)
         else:
-            name = f"{user}-{number}.txt"
+            name = upload_name(user, number)
             error = change("upload", filename=name, file=name, ignorewarnings="1")
         with log.open("a") as file:
             file.write(json.dumps([name, sent, time.monotonic(), error[:200]]) + "\n")

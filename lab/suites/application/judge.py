@@ -18,7 +18,7 @@ SLOW_USER, SLOW_S = "Slow", 5
 
 
 class Request(NamedTuple):
-    # USER-NUMBER for an edit, and USER-NUMBER.txt for an upload.
+    # USER-NUMBER for an edit, and USER-NUMBER-SUFFIX.txt for an upload.
     name: str
     sent: float
     ended: float
