@@ -43,15 +43,18 @@ def project(lab: Engines, services: str) -> Iterator[list[Host]]:
 def volumes(lab: Engines) -> None:
     mounts = "cache:/cache, ./link:/uploads, bound:/bound, /var/run/docker.sock:/socket, {type: tmpfs, target: /tmp}"
     declared = "cache: {}, boxes: {}, bound: {driver_opts: {type: none, o: bind, device: /srv/up}}"
-    with project(lab, f"  web: {{<<: *all, volumes: [{mounts}]}}\nvolumes: {{{declared}}}\n") as (paris, _):
+    proxy = "  proxy: {<<: *all, volumes: ['/var/run/docker.sock:/socket']}\n"
+    with project(lab, f"  web: {{<<: *all, volumes: [{mounts}]}}\n{proxy}volumes: {{{declared}}}\n") as (paris, _):
         both(lab, "mkdir /srv/up; ln -s /srv/up link")
         lab.do("$", "sitegate ticket add up --files /srv/up --adopt")
         said = lab.do("$", f"{ADOPT} --with up", 1, "--accept 'volume cache'")
         expect(said.count("no ticket replicates") == 1, f"only the cache stays behind: {said}")
-        lab.do("$", f"{ADOPT} --with up --accept 'volume cache'", says="SITEGATE OK")
+        said = lab.do("$", f"{ADOPT} --with up --accept 'volume cache' --accept 'socket proxy'", says="SITEGATE OK")
+        expect("note: web mounts Docker's socket" in said and "proxy mounts" not in said, f"only web's socket is pointed out: {said}")
         shell(paris, "sed -i 's|cache:/cache|&, boxes:/boxes|' compose.yaml")
         lab.expect_problem('accept = ["volume boxes"]')
-        expect(len(lab.tiebreak.status()["problems"]) == 1, "no other volume is reported")
+        lab.expect_problem('accept = ["socket web"]')
+        expect(len(lab.tiebreak.status()["problems"]) == 2, "no other volume or socket is reported")
     lab.do("$", "sitegate revoke up; sitegate ticket remove up --ssh")
 
 
