@@ -34,9 +34,7 @@ if [ "$first" ]; then
     for unit in ssh pcsd pcsd-ruby; do
         ln -s "/lib/systemd/system/$unit.service" "$root/etc/systemd/system/multi-user.target.wants/"
     done
-    # Debian 13's pcsd may ignore SIGTERM, and would hold up a shutdown for 90 seconds.
-    mkdir -p "$root/etc/systemd/system/pcsd.service.d"
-    printf '[Service]\nTimeoutStopSec=5\n' >"$root/etc/systemd/system/pcsd.service.d/lab.conf"
+    install -D -m 644 "${0%/*}/pcsd.conf" "$root/etc/systemd/system/pcsd.service.d/lab.conf"
     install -m 755 "$shared/ocf_writer.sh" "$root/usr/lib/ocf/resource.d/lab/Writer"
     install -m 755 "$shared/fence_lab.sh" "$root/usr/sbin/fence_lab"
 fi

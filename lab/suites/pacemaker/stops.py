@@ -40,6 +40,7 @@ def set_up(lab: HostsLab) -> None:
     for node in (*paris, lyon):
         node.put("/etc/corosync/corosync.conf", corosync_conf(node.site, lab.nodes(node.site)))
         node.put("/usr/lib/ocf/resource.d/lab/Writer", (GUEST / "ocf_writer.sh").read_text(), 0o755)
+        node.put("/etc/systemd/system/pcsd.service.d/lab.conf", (GUEST / "pcsd.conf").read_text())
         node.put("/etc/sitegate/fenced.toml", FENCED + ('[pacemaker]\nnodes = ["paris1", "paris2"]\n' if node in paris else ""))
     lab.install("[ticket.db]\n")
     lab.on_each([*paris, lyon], lambda node: node.run("systemctl", "enable", "--now", "corosync", "pacemaker"))
