@@ -75,6 +75,12 @@ struct Announced {
     ids: BTreeSet<String>,
 }
 
+impl Announced {
+    fn has_been_critical(&self) -> bool {
+        self.critical_ms.is_some() || self.ids.iter().any(|id| id.starts_with(Severity::Critical.as_str()))
+    }
+}
+
 impl Alarms {
     pub(crate) const fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -109,11 +115,11 @@ impl Alarms {
         }
     }
 
-    /// Keeps the critical incidents open, because tickets are not running yet, or this member cannot tell. Once a ticket
-    /// has a problem for that, its own incident takes over.
+    /// Keeps the incidents open that have been critical, because tickets are not running yet, or this member cannot tell.
+    /// Once a ticket has a problem for that, its own incident takes over.
     pub(crate) fn note_recovery(&mut self, problems: &[Problem], is_informed: bool, now_ms: u64) {
-        let is_critical = |it: &&mut Alarm| it.announced.as_ref().is_some_and(|it| it.critical_ms.is_some());
-        for alarm in self.0.iter_mut().filter(is_critical) {
+        let has_paged = |it: &&mut Alarm| it.announced.as_ref().is_some_and(Announced::has_been_critical);
+        for alarm in self.0.iter_mut().filter(has_paged) {
             if !is_informed {
                 (alarm.seen_ms, alarm.cause_seen_ms) = (now_ms, now_ms);
             } else if !problems.iter().any(|it| it.id.is_outage()) {

@@ -160,6 +160,28 @@ fn a_blackout_ends_only_when_the_tickets_run_again() {
 }
 
 #[test]
+fn an_incident_that_has_calmed_down_does_not_end_while_the_tickets_are_down() {
+    for (first, expected) in [("holder-unreachable", 114), ("member-unreachable", 99)] {
+        let (first, later) =
+            ([example(first, "paris", None)], [example("member-unreachable", "paris", None)]);
+        let mut alarms = Alarms::default();
+        // A move begins 5 s after the last problem has ended. It delays only the end of an incident that was critical.
+        let end = (0..200).find(|second| {
+            let problems = match second {
+                0..20 => &first[..],
+                20..90 => &later,
+                _ => &[],
+            };
+            if (95..105).contains(second) {
+                alarms.note_recovery(problems, true, second * 1000);
+            }
+            alarms.update(problems, None, second * 1000).iter().any(|it| it.kind == EventKind::IncidentEnded)
+        });
+        assert_eq!(end, Some(expected));
+    }
+}
+
+#[test]
 fn a_restart_is_critical_if_the_services_do_not_follow_soon() {
     let restart = [Problem { started_at: time::format(1000), ..example("member-restarted", "paris", None) }];
     let severities = [5000, 10_000].map(|now_ms| during_recovery(&restart, now_ms).remove(0).severity);
