@@ -75,12 +75,6 @@ struct Announced {
     ids: BTreeSet<String>,
 }
 
-impl Announced {
-    fn has_been_critical(&self) -> bool {
-        self.critical_ms.is_some() || self.ids.iter().any(|id| id.starts_with(Severity::Critical.as_str()))
-    }
-}
-
 impl Alarms {
     pub(crate) const fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -115,15 +109,17 @@ impl Alarms {
         }
     }
 
-    /// Keeps the incidents open that have been critical, because tickets are not running yet, or this member cannot tell.
-    /// Once a ticket has a problem for that, its own incident takes over.
+    /// Keeps the incidents open while tickets are not running yet. That includes warnings, since other members may have
+    /// sent them as critical. Once a ticket has a problem for that, its own incident takes over. A member that cannot tell
+    /// whether the tickets run keeps its critical incidents open.
     pub(crate) fn note_recovery(&mut self, problems: &[Problem], is_informed: bool, now_ms: u64) {
-        let has_paged = |it: &&mut Alarm| it.announced.as_ref().is_some_and(Announced::has_been_critical);
-        for alarm in self.0.iter_mut().filter(has_paged) {
-            if !is_informed {
-                (alarm.seen_ms, alarm.cause_seen_ms) = (now_ms, now_ms);
-            } else if !problems.iter().any(|it| it.id.is_outage()) {
+        let is_recovering = is_informed && !problems.iter().any(|it| it.id.is_outage());
+        for alarm in &mut self.0 {
+            let Some(announced) = alarm.announced.as_ref().filter(|it| !it.id.is_empty()) else { continue };
+            if is_recovering {
                 alarm.seen_ms = now_ms;
+            } else if !is_informed && announced.critical_ms.is_some() {
+                (alarm.seen_ms, alarm.cause_seen_ms) = (now_ms, now_ms);
             }
         }
     }

@@ -160,24 +160,29 @@ fn a_blackout_ends_only_when_the_tickets_run_again() {
 }
 
 #[test]
-fn an_incident_that_has_calmed_down_does_not_end_while_the_tickets_are_down() {
-    for (first, expected) in [("holder-unreachable", 114), ("member-unreachable", 99)] {
+fn a_move_delays_the_end_of_an_incident_of_any_severity_but_not_for_good() {
+    for first in ["holder-unreachable", "member-unreachable"] {
         let (first, later) =
             ([example(first, "paris", None)], [example("member-unreachable", "paris", None)]);
-        let mut alarms = Alarms::default();
-        // A move begins 5 s after the last problem has ended. It delays only the end of an incident that was critical.
-        let end = (0..200).find(|second| {
-            let problems = match second {
-                0..20 => &first[..],
-                20..90 => &later,
-                _ => &[],
-            };
-            if (95..105).contains(second) {
-                alarms.note_recovery(problems, true, second * 1000);
-            }
-            alarms.update(problems, None, second * 1000).iter().any(|it| it.kind == EventKind::IncidentEnded)
-        });
-        assert_eq!(end, Some(expected));
+        // The last problem is seen in second 89.
+        for (moving, expected) in [(0..0, 99), (95..105, 114), (95..1000, 389)] {
+            let mut alarms = Alarms::default();
+            let end = (0..1000).find(|second| {
+                let problems = match second {
+                    0..20 => &first[..],
+                    20..90 => &later,
+                    _ => &[],
+                };
+                if moving.contains(second) {
+                    alarms.note_recovery(problems, true, second * 1000);
+                }
+                alarms
+                    .update(problems, None, second * 1000)
+                    .iter()
+                    .any(|it| it.kind == EventKind::IncidentEnded)
+            });
+            assert_eq!(end, Some(expected));
+        }
     }
 }
 
