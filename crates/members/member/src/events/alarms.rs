@@ -109,6 +109,14 @@ impl Alarms {
         }
     }
 
+    /// Keeps the incidents about this member, `me`, open after it was down. The other members have done so meanwhile, and
+    /// receivers would drop their end as a duplicate of an earlier one.
+    pub(crate) fn note_own_absence(&mut self, me: &str, now_ms: u64) {
+        for alarm in self.0.iter_mut().filter(|it| it.cause.member.as_deref() == Some(me)) {
+            alarm.note_absent_witness(now_ms);
+        }
+    }
+
     /// Keeps the incidents open while tickets are not running yet. That includes warnings, since other members may have
     /// sent them as critical. Once a ticket has a problem for that, its own incident takes over. A member that cannot tell
     /// whether the tickets run keeps its critical incidents open.
@@ -217,14 +225,18 @@ impl Alarm {
             && !id.is_outage()
             && problems.iter().any(|it| it.id.is_absence() && it.member == *member);
         if is_witness_absent {
-            (self.cause_seen_ms, self.is_unobserved) = (now_ms, true);
-        }
-        if is_witness_absent || self.has_outage(problems) {
+            self.note_absent_witness(now_ms);
+        } else if self.has_outage(problems) {
             self.seen_ms = now_ms;
         }
         // A site that has restarted needs minutes to report a difference again.
-        let awaits_comparison = self.is_unobserved && *id == ProblemId::SitesDiffer;
+        let awaits_comparison = self.is_unobserved && self.cause.id == ProblemId::SitesDiffer;
         self.announced.is_some() && (awaits_comparison || now_ms.saturating_sub(self.seen_ms) < LINGER_MS)
+    }
+
+    /// The cause may have lasted until now, because the member that reports it was away.
+    const fn note_absent_witness(&mut self, now_ms: u64) {
+        (self.cause_seen_ms, self.seen_ms, self.is_unobserved) = (now_ms, now_ms, true);
     }
 
     fn shares(&self, cause: &Cause<'_>) -> bool {

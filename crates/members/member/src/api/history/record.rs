@@ -64,9 +64,12 @@ async fn follow_problems(api: &Api, has_open_problems: bool) {
         drop(timeout(MEMBERS_KNOWN_WITHIN, known).await);
         sleep(2 * ASSESS_EVERY).await;
     }
-    // An outage may have lasted until now, while this member was down or waiting.
-    api.shared.events.with_alarms(|alarms| alarms.note_recovery(&[], false, unix_ms()));
     let shared = &api.shared;
+    // An incident may have lasted until now, while this member was down or waiting.
+    shared.events.with_alarms(|alarms| {
+        alarms.note_own_absence(&shared.names.name(shared.names.me()), unix_ms());
+        alarms.note_recovery(&[], false, unix_ms());
+    });
     let mut current = api.shared.problems.subscribe();
     loop {
         let assessed = current.borrow_and_update().clone();

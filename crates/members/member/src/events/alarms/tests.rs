@@ -187,6 +187,32 @@ fn a_move_delays_the_end_of_an_incident_of_any_severity_but_not_for_good() {
 }
 
 #[test]
+fn a_member_that_was_down_ends_its_warning_together_with_the_others() {
+    let departed = [example("site-departed", "paris", None)];
+    let unreachable = [example("member-unreachable", "paris", None)];
+    let behind = [example("no-failover-target", "paris", None)];
+    for back in [35, 3600] {
+        let [own, others] = ["paris", "lyon"].map(|me| {
+            let mut alarms = Alarms::default();
+            (0..back + 100).filter(|second| me == "lyon" || !(20..back).contains(second)).find(|&second| {
+                let problems = match second {
+                    0..20 => &departed[..],
+                    _ if second < back => &unreachable,
+                    _ if (back + 2..back + 5).contains(&second) => &behind,
+                    _ => &[],
+                };
+                if second == back {
+                    alarms.note_own_absence(me, second * 1000);
+                }
+                let events = alarms.update(problems, None, second * 1000);
+                events.iter().any(|it| it.kind == EventKind::IncidentEnded)
+            })
+        });
+        assert_eq!([own, others], [Some(back + 14); 2]);
+    }
+}
+
+#[test]
 fn a_restart_is_critical_if_the_services_do_not_follow_soon() {
     let restart = [Problem { started_at: time::format(1000), ..example("member-restarted", "paris", None) }];
     let severities = [5000, 10_000].map(|now_ms| during_recovery(&restart, now_ms).remove(0).severity);
