@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use sitegate_api::{Error, ProblemId};
-use sitegate_fence_client::facts::{self, Fact};
+use sitegate_fence_client::facts;
 use sitegate_member::event_loop::Handle;
 use sitegate_member::site::{OwnProblem, PeerClients, SitePort};
 use sitegate_member::state::shared::Shared;
@@ -20,6 +20,7 @@ use tokio::time::{sleep, timeout};
 mod differences;
 mod ledger;
 mod own;
+mod ports;
 mod reference;
 
 use differences::Pair;
@@ -126,19 +127,10 @@ async fn compare(
         Err(_) => return Err(Unmade::Failed(format!("it takes more than {ANSWER_WITHIN:?}"))),
     };
     let theirs = references.complete(ticket, other, is_holder, answer).ok_or(Unmade::NoFacts)?;
-    let mut ours =
-        own::report(shared, ticket.clone(), BTreeSet::from_iter(theirs.listening().map(|it| it.port())))
-            .await
-            .map_err(|error| Unmade::Failed(error.to_string()))?;
-    if !is_holder {
-        // The service itself may hold its ports now.
-        let own = BTreeSet::from_iter(ours.listening().map(|it| it.to_string()));
-        for fact in ours.facts.values_mut() {
-            if let Fact::Taken { addresses } = fact {
-                addresses.retain(|address, _| !own.contains(address));
-            }
-        }
-    }
+    let ports = BTreeSet::from_iter(theirs.listening().map(|it| it.port()));
+    let report = || own::report(shared, ticket.clone(), ports.clone());
+    let ours = if is_holder { report().await } else { ports::without_own(report).await };
+    let ours = ours.map_err(|error| Unmade::Failed(error.to_string()))?;
     let (holder, standby) = (&shared.names.name(other), &shared.names.name(shared.names.me()));
     let differences = Pair { holder, standby, theirs: &theirs, ours: &ours }.differences();
     Ok(Comparison { differences, is_complete: ours.is_complete(), named_elsewhere: theirs.named })
