@@ -109,8 +109,8 @@ impl Alarms {
         }
     }
 
-    /// Keeps the incidents about this member, `me`, open after it was down. The other members have done so meanwhile, and
-    /// receivers would drop their end as a duplicate of an earlier one.
+    /// Keeps the incidents about this member, `me`, open after it was down, as the other members have. If it ended one
+    /// before them, receivers would drop their later end as a duplicate.
     pub(crate) fn note_own_absence(&mut self, me: &str, now_ms: u64) {
         for alarm in self.0.iter_mut().filter(|it| it.cause.member.as_deref() == Some(me)) {
             alarm.note_absent_witness(now_ms);
