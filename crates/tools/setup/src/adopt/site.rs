@@ -3,9 +3,9 @@
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
-use super::machine::{Done, Gate, Machine, Names, Vote};
+use super::machine::{Done, Gate, Machine, Vote};
 use super::take_over::{refuse_unfinished, stop_and_gate};
-use super::undo::{Others, planned, undo};
+use super::undo::{Others, left_by_interrupted_run, undo};
 use crate::changes::message::{Reply, Request, Stage};
 use crate::changes::record::Entry;
 
@@ -26,10 +26,8 @@ pub(super) async fn carry_out(machine: &impl Machine, request: &Request) -> Done
             machine.forget(&tickets)?;
         }
         Stage::Configure => {
-            // An interrupted run has made some of the changes already. Changes from before a removal have been in
-            // service, and are kept.
-            let served: Names = planned(&entries);
-            machine.reassign(&request.attempt, &|it| is_new(&it.ticket) && !served.contains(&it.ticket))?;
+            let resumed = left_by_interrupted_run(&entries, request);
+            machine.reassign(&request.attempt, &|it| is_new(&it.ticket) && resumed.contains(&it.ticket))?;
             machine.configure(request)?;
         }
         Stage::TryKeys => machine.try_keys(request)?,

@@ -29,6 +29,13 @@ enum Command {
     Adopt,
     GoBack(usize),
     Remove,
+    /// `member replace --prepare`, with a host that may run the service. It only leads up to other commands.
+    Replace {
+        site: usize,
+        is_started: bool,
+    },
+    /// `ticket remove` without a hand-back, after which the operator starts the service at paris. It too only leads up.
+    Unlist,
 }
 
 /// Each command, after those that lead up to it.
@@ -94,6 +101,22 @@ impl Command {
                 }
                 at_once(remove(&Leaving(&hosts, Some(heir)), Some(SITES[heir]), may_hold))
             }
+            Self::Replace { site, is_started } => {
+                world.borrow_mut().replace(site, is_started);
+                let mut preparation = Preparation::new(&hosts, &sites, |_| None)?;
+                preparation.plan(&[], &AdoptArgs::default(), false)?;
+                preparation.configure().and_then(|()| preparation.take_over())?;
+                world.borrow_mut().sites[site].gate = Some(Gate::InForce);
+                Ok(())
+            }
+            Self::Unlist => {
+                hosts[0].revoke()?;
+                at_once(remove(&Leaving(&hosts, None), None, false))?;
+                let mut world = world.borrow_mut();
+                (world.sites[PARIS].is_enabled, world.has_been_protected) = (true, false);
+                world.start(PARIS, Runs::Own);
+                Ok(())
+            }
         }
     }
 
@@ -108,6 +131,7 @@ impl Command {
                 serves(Runs::Own) && matches!(world.wanted, Wanted::HandedBack { stopped: false, .. })
             }
             Self::Remove => serves(Runs::Own) && !world.is_listed,
+            Self::Replace { .. } | Self::Unlist => unreachable!("no story ends with it"),
         }
     }
 }
@@ -162,6 +186,7 @@ impl Trial {
     fn judge(self, world: &RefCell<World>, command: Command, result: Done) -> Result<(), String> {
         let is_whole = world.borrow().sites.iter().all(|it| it.is_up);
         let serves = world.borrow().sites.iter().any(|it| it.runs != Runs::No);
+        let is_configured = world.borrow().sites.iter().all(|it| it.is_configured);
         let claims_undo = result.as_ref().is_err_and(|it| it.text().contains("all changes are undone"));
         match result {
             Ok(()) if is_whole && !command.is_done(&world.borrow()) => {
@@ -170,6 +195,9 @@ impl Trial {
             Err(failure) if self.fault.is_none() => return Err(failure.text().to_owned()),
             _ if claims_undo && is_whole && !serves => {
                 return Err("the undo has left the service down".to_owned());
+            }
+            _ if command == Command::Adopt && !is_configured => {
+                return Err("the undo has removed settings that were in service".to_owned());
             }
             _ => {}
         }
@@ -261,11 +289,27 @@ fn the_sweep_notices_mistakes() {
 }
 
 #[test]
+fn no_undo_reverts_the_preparation_of_a_new_host() {
+    use Command::{Add, Adopt, Create, HandBack, Replace, Unlist};
+    let stories: [&[Command]; 3] = [
+        &[Create, Replace { site: LYON, is_started: true }, Unlist, Add],
+        &[Create, Replace { site: LYON, is_started: true }, HandBack, Adopt],
+        &[Create, Replace { site: LYON, is_started: false }, HandBack, Adopt],
+    ];
+    for story in stories {
+        let trial = Trial { story, is_replicated: false, mistake: None, fault: None };
+        for step in 1..=trial.play().unwrap() {
+            Trial { fault: Some((step, Fault::Fails)), ..trial }.play().unwrap();
+        }
+    }
+}
+
+#[test]
 fn a_new_host_with_the_dead_ones_name_does_not_count_as_its_data() {
     let world = RefCell::new(World::new(true, None));
     [Command::Create, Command::HandBack].iter().for_each(|it| it.run(&world).unwrap());
     world.borrow_mut().attest(PARIS);
-    world.borrow_mut().replace(PARIS);
+    Command::Replace { site: PARIS, is_started: false }.run(&world).unwrap();
     assert!(
         Command::Adopt.run(&world).unwrap_err().text().contains("paris has no data for db, but lyon has")
     );

@@ -5,6 +5,7 @@ use sitegate_terminal::failure::Failure;
 
 use super::machine::{Done, Gate, Machine, Names, Vote};
 use crate::changes::change::Change;
+use crate::changes::message::Request;
 use crate::changes::record::{Entry, Phase};
 use crate::workload::adoptable::Expected;
 
@@ -60,6 +61,14 @@ async fn give_up(machine: &impl Machine, attempt: &str, tickets: &Names, refusal
         machine.set_gate(&ungated, Gate::Closed).await.and(machine.stop_lent(&ungated))?;
     }
     machine.reassign("", &|it| it.attempt == attempt)
+}
+
+/// The tickets whose recorded changes this run's undo has to cover too, because they have never been in service.
+///
+/// A recorded plan cannot tell that: a new member's host gets its plans when it joins, and records none.
+pub(super) fn left_by_interrupted_run(entries: &[Entry], request: &Request) -> Names {
+    let has_served = |it: &Entry| request.is_again() || it.phase > Phase::Configure;
+    &tickets(entries, |_| true) - &tickets(entries, has_served)
 }
 
 /// The tickets whose plans a set-up command has put in force.

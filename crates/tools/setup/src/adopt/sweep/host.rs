@@ -309,7 +309,8 @@ impl Services for FakeHost<'_> {
         if site.runs == Runs::Own {
             self.recorded(request, Phase::Stop, Change::Stopped(Vec::new()), |site| site.runs = Runs::No)?;
         }
-        Ok(names(true))
+        // A new member's host gets its plans only when it joins.
+        Ok(names(site.gate.is_some()))
     }
 
     fn forget(&self, _tickets: &Names) -> Done {

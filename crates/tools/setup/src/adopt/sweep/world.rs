@@ -181,14 +181,13 @@ impl World {
         self.is_attested
     }
 
-    /// `member replace --prepare`, with a new and empty host.
-    pub(super) fn replace(&mut self, site: usize) {
-        let is_in_sync = self.sites[site].is_in_sync;
+    /// Puts a new host without data at `site`. Its packages may have enabled and started the service.
+    pub(super) fn replace(&mut self, site: usize, is_started: bool) {
         self.sites[site] = Site {
             is_up: true,
-            gate: Some(Gate::InForce),
-            is_configured: true,
-            is_in_sync,
+            is_enabled: is_started,
+            runs: if is_started { Runs::Own } else { Runs::No },
+            is_in_sync: self.sites[site].is_in_sync,
             ..Site::default()
         };
     }
