@@ -47,14 +47,11 @@ impl<'f> Facts<'f> {
         let could_start = |site: &MemberId| {
             rules.hindrance(follower, *site, state(*site, follower), Occasion::Takeover).is_none()
         };
-        let is_held = |name: &TicketName| self.ownership(name).held().is_some();
-        let can_leave = rules.group(head, holder).all(|name| {
-            self.state(holder, name).no_receipt().is_none()
-                && self.settings.dependencies.needs(name).after.iter().all(is_held)
-        });
+        let can_leave = rules.group(head, holder).all(|name| self.state(holder, name).no_receipt().is_none());
         let sites = rules.sites_for_group(head, holder, state).into_iter();
         sites
             .filter(could_start)
+            .filter(|site| rules.is_after_met(head, (holder, *site), core::slice::from_ref(follower)))
             .find(|site| can_leave && self.has_quorum(*site) && rules.should_follow(follower))
     }
 

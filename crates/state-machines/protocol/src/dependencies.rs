@@ -1,6 +1,7 @@
 //! Which tickets depend on which: `with` and `after` of the configuration
 //! (docs/dev/protocol.md, "Dependencies").
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use sitegate_types::Table;
@@ -181,6 +182,18 @@ impl Dependencies {
     #[must_use]
     pub fn dependents(&self, ticket: &TicketName) -> &[TicketName] {
         self.of.get(ticket).map_or(&[], |links| &links.dependents)
+    }
+
+    /// The tickets that start only after one of `tickets`, directly or not.
+    pub(crate) fn all_dependents(&self, tickets: &[TicketName]) -> BTreeSet<&TicketName> {
+        let mut found = BTreeSet::new();
+        let mut open = Vec::from_iter(tickets.iter().flat_map(|it| self.dependents(it)));
+        while let Some(ticket) = open.pop() {
+            if found.insert(ticket) {
+                open.extend(self.dependents(ticket));
+            }
+        }
+        found
     }
 
     /// The length of the longest chain of tickets that must start before `ticket`.

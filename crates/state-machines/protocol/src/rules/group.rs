@@ -1,7 +1,9 @@
 //! The rules for a *group*: a ticket without a leader, which is its *head*, and all that follow it
 //! (docs/dev/protocol.md, "Groups").
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+use core::cell::LazyCell;
 
 use sitegate_mutant::planted;
 
@@ -37,6 +39,45 @@ impl<'r> Rules<'r> {
         let is_held = move |name| self.registers.ownership(name).held().is_some_and(|it| it.site == holder);
         let all = self.settings().dependencies.with_followers(ticket);
         all.filter(move |name| *name == ticket || is_held(name) || self.is_essential(name))
+    }
+
+    /// Whether `after` would let the group of `ticket` start at `site`. Each ticket that it comes after needs a
+    /// lease, or must be able to get one after the move: as a follower that cannot run at `holder`, or as another
+    /// ticket that waits for one of the followers which are `down`.
+    #[must_use]
+    pub fn is_after_met(
+        self,
+        ticket: &'r TicketName,
+        (holder, site): (MemberId, MemberId),
+        down: &[TicketName],
+    ) -> bool {
+        let settings = self.settings();
+        let dependencies = &settings.dependencies;
+        let holder_of = |name| self.registers.ownership(name).held().map(|it| it.site);
+        let admits = |name, site| {
+            !settings.excludes(name, site) && self.unmet(name, site, Occasion::Takeover).is_none()
+        };
+        let waiting = LazyCell::new(|| dependencies.all_dependents(down));
+        let has_site = |name| {
+            if dependencies.leaders(name).any(|it| it == ticket) {
+                return admits(name, site);
+            }
+            let fixed = holder_of(dependencies.head(name));
+            let mut sites = settings.sites().filter(|it| fixed.is_none_or(|fixed| fixed == *it));
+            waiting.contains(name) && sites.any(|it| admits(name, it))
+        };
+        let mut seen = BTreeSet::new();
+        let mut open =
+            Vec::from_iter(self.group(ticket, holder).flat_map(|it| &dependencies.needs(it).after));
+        while let Some(name) = open.pop() {
+            if holder_of(name).is_none() && seen.insert(name) {
+                if !self.may_be_acquired(name) || !has_site(name) {
+                    return false;
+                }
+                open.extend(dependencies.needs(name).all());
+            }
+        }
+        true
     }
 
     /// The sites to which the group of `head` could move from `holder` without a loss, the best first. The site

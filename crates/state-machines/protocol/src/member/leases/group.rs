@@ -96,14 +96,20 @@ fn condition(cx: &Context, now: Now, ticket: &TicketName, local: &Local, may_sta
     }
 }
 
-/// The sites that may be asked to take the group of `head`, the best first.
-pub(super) fn sites(cx: &Context, now: Now, head: &TicketName, fence_up: bool) -> Vec<MemberId> {
+/// The sites that may be asked to take the group of `head`, in which the followers `down` do not run. The best comes first.
+pub(super) fn sites(
+    cx: &Context,
+    now: Now,
+    head: &TicketName,
+    fence_up: bool,
+    down: &[TicketName],
+) -> Vec<MemberId> {
     let rules = cx.rules(now);
     if !rules.may_move_group(head) {
         return Vec::new();
     }
     let mut sites = rules.sites_for_group(head, cx.me(), |_, _| SiteState::default());
-    sites.retain(|site| takers::may_hand_over(cx, now, head, *site, fence_up));
+    sites.retain(|site| takers::may_hand_over(cx, now, head, *site, fence_up, down));
     sites
 }
 

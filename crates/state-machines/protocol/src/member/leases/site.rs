@@ -57,7 +57,7 @@ impl Site<'_> {
             let mut successors = self.successors(now, ticket);
             successors.retain(|site| {
                 local.state.tenure().is_none()
-                    || takers::may_hand_over(self.cx, now, ticket, *site, self.fence_up)
+                    || takers::may_hand_over(self.cx, now, ticket, *site, self.fence_up, &[])
             });
             let has_successor = takers::has_taker(self.cx, now, ticket, local, &successors);
             drill::step(self.cx, now, ticket, local, has_successor, &mut soonest);

@@ -16,33 +16,20 @@ use crate::refusal::TicketRefusal;
 use crate::timer::Soonest;
 
 /// The part of the gate that this site can check alone: it could give a receipt for `ticket` and its
-/// followers, and the registers would let `site` start them.
+/// followers, and the registers would let `site` start them. `down` are the followers that the move is to cure.
 pub(crate) fn may_hand_over(
     cx: &Context,
     now: Now,
     ticket: &TicketName,
     site: MemberId,
     fence_up: bool,
+    down: &[TicketName],
 ) -> bool {
-    let dependencies = &cx.settings.dependencies;
-    let is_held = |needed| cx.ownership(needed).held().is_some();
-    let is_due = |name| cx.intent(name).is_some_and(|it| !it.wanted.forbids_leases() && !it.paused);
-    // A follower that cannot run here, because it needs a broken one, starts at the new site.
-    let moves_along = |needed| {
-        let mut chain = dependencies.leaders(needed).take_while(|it| *it != ticket).chain([needed]);
-        dependencies.leaders(needed).any(|it| it == ticket)
-            && chain.all(|it| is_due(it) && could_take(cx, now, it, site))
-    };
-    let is_available = |needed| {
-        is_held(needed)
-            || (moves_along(needed)
-                && dependencies.needs(needed).after.iter().all(|it| is_held(it) || moves_along(it)))
-    };
-    cx.rules(now).group(ticket, cx.me()).all(|name| {
+    let rules = cx.rules(now);
+    rules.group(ticket, cx.me()).all(|name| {
         (cx.own_state(name, fence_up).no_receipt().is_none() || planted!(LeavesWithoutReceipt))
             && could_take(cx, now, name, site)
-            && dependencies.needs(name).after.iter().all(is_available)
-    })
+    }) && rules.is_after_met(ticket, (cx.me(), site), down)
 }
 
 /// Asks `site` once, and returns the id of the question.

@@ -47,6 +47,11 @@ pub(super) enum Condition {
 }
 
 impl Follower {
+    /// Whether it is in an outage, and does not run at this moment.
+    pub(super) const fn is_down(&self) -> bool {
+        self.running_since.is_none() && self.due.is_some()
+    }
+
     /// This record, updated with the follower's `condition`. `patience` is its `failover-after`. `goes_back_after`
     /// replaces that for a follower that cannot start after a move.
     pub(super) fn seen(

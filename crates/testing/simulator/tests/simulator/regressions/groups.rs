@@ -187,6 +187,55 @@ fn group_leaves_a_broken_site_although_a_ticket_of_after_cannot_be_held_there() 
     s.wait_for(90 * SECOND, "job runs at paris", |s| runs(s, PARIS, &job));
 }
 
+/// job follows db, and comes after cache, which is no follower. With `waits_for_app`, cache comes after app.
+fn group_with_outside_ticket(waits_for_app: bool) -> (Stage, [TicketName; 2]) {
+    let [cache, job] = ["cache", "job"].map(|name| TicketName::new(name).unwrap());
+    let mut plan = plan(vec![app(), cache.clone(), db(), job.clone()], 5 * MS, MS);
+    let critical = |after| Needs { with: Some(db()), after, is_critical: true };
+    let needs = [
+        (app(), critical(vec![])),
+        (cache.clone(), Needs { after: Vec::from_iter(waits_for_app.then(app)), ..Needs::default() }),
+        (job.clone(), critical(vec![cache.clone()])),
+    ];
+    plan.settings.dependencies = Arc::new(Dependencies::new(needs).unwrap());
+    let mut s = running_with(plan, PARIS);
+    for ticket in [&cache, &job] {
+        s.finish(TIEBREAK, Command::Grant(ticket.clone(), id_of(PARIS)));
+    }
+    (s, [cache, job])
+}
+
+#[test]
+fn group_leaves_a_broken_site_although_an_outside_ticket_of_after_waits_for_it() {
+    let (mut s, [_, job]) = group_with_outside_ticket(true);
+    s.world.nodes[LYON].broken = Some(app());
+    s.world.power_off(PARIS);
+    s.wait_for(30 * SECOND, "lyon holds db", |s| s.holder() == Some(LYON));
+    s.world.boot(PARIS);
+    s.run(15 * SECOND);
+    assert_eq!((s.holder(), s.forecast_group_move()), (Some(LYON), Some(id_of(PARIS))));
+    s.wait_for(90 * SECOND, "job runs at paris", |s| runs(s, PARIS, &job));
+}
+
+#[test]
+fn group_stays_if_its_move_would_not_bring_an_outside_ticket_of_after_back() {
+    for waits_for_app in [false, true] {
+        let (mut s, [cache, job]) = group_with_outside_ticket(waits_for_app);
+        s.wait_for(10 * SECOND, "job runs", |s| runs(s, PARIS, &job));
+        s.finish(TIEBREAK, Command::Revoke(cache.clone()));
+        if !waits_for_app {
+            // It is wanted again, but no site can take it.
+            for site in [PARIS, LYON] {
+                s.world.inject_findings(site, vec![SiteFault::ResetHost(cache.clone())]);
+            }
+            s.world.command(TIEBREAK, Command::Grant(cache, id_of(PARIS)));
+        }
+        s.break_app(PARIS);
+        s.run(90 * SECOND);
+        assert!(runs(&s, PARIS, &job) && s.forecast_group_move().is_none(), "{waits_for_app}");
+    }
+}
+
 #[test]
 fn group_may_move_again_after_ten_whole_minutes() {
     let mut s = running_with(group(true), PARIS);

@@ -1,5 +1,7 @@
 //! Moves a group once if a critical follower stays down, and keeps it whole (docs/dev/protocol.md, "Groups").
 
+use alloc::vec::Vec;
+
 use sitegate_mutant::planted;
 use sitegate_types::{Boot, Now, Span};
 
@@ -120,7 +122,9 @@ impl Site<'_> {
         local: &mut Local,
         (token, due): (Token, Boot),
     ) -> Option<MemberId> {
-        let mut sites = sites(self.cx, now, head, self.fence_up);
+        let followers = Watch::of(local, token).followers.iter();
+        let down = Vec::from_iter(followers.filter(|(_, it)| it.is_down()).map(|(name, _)| name.clone()));
+        let mut sites = sites(self.cx, now, head, self.fence_up, &down);
         // A site that keeps handing the group back gets it again only after it has restarted.
         let life = |site| Some(self.cx.peers.get(site)?.life?.nonce);
         let returns = &local.awaited.get_or_insert_default().returns;

@@ -276,7 +276,9 @@ impl Site<'_> {
         if !failback || idle || !conditions::could_take(self.cx, now, ticket, site) {
             return;
         }
-        if tenure.is_failback_due(now) && takers::may_hand_over(self.cx, now, ticket, site, self.fence_up) {
+        if tenure.is_failback_due(now)
+            && takers::may_hand_over(self.cx, now, ticket, site, self.fence_up, &[])
+        {
             tenure.failback = Some(takers::ask(self.cx, now, ticket, local, site));
         }
         soonest.boot(tenure.failback_at());
@@ -371,7 +373,7 @@ impl Site<'_> {
         let moves_group = failure == Failure::Check
             && head != ticket
             && self.cx.rules(now).is_essential(ticket)
-            && !group::sites(self.cx, now, head, self.fence_up).is_empty();
+            && !group::sites(self.cx, now, head, self.fence_up, core::slice::from_ref(ticket)).is_empty();
         let group_moves_by = now.boot.plus(self.cx.asks_again()).plus(self.cx.check_within(head));
         let State::Held(tenure) = &mut local.state else { return };
         let expected = if at_start { Progress::Starting } else { Progress::Running };
