@@ -234,6 +234,21 @@ def connections(lab: MariadbLab) -> dict[str, Any]:
     return {}
 
 
+def crash(lab: MariadbLab) -> dict[str, Any]:
+    """The standby takes over from a killed server, although no routine check is due."""
+    lab.start_clients()
+    primary, standby = lab.heal()
+    primary.edit(FENCED, r"\A", 'monitor-every = "1h"\n')
+    primary.run("sitegate", "reload")
+    lab.heal()
+    kill(primary, "mariadb")
+    until("the standby takes writes", lambda: lab.rows[-1].site == standby.name, PATIENCE_S)
+    expect(not lab.lost(standby), "no row is lost")
+    primary.edit(FENCED, "^monitor-every = .*\n", "")
+    primary.run("sitegate", "reload")
+    return {}
+
+
 def faults(lab: MariadbLab) -> dict[str, Any]:
     lab.start_clients()
     dice, counts = random.Random(lab.options.seed), Counter[str]()
@@ -252,7 +267,13 @@ def faults(lab: MariadbLab) -> dict[str, Any]:
     return {"rows": len(lab.rows), "faults": dict(counts)}
 
 
-SCENARIOS = {"mariadb-manual": manual, "mariadb-repair": repair, "mariadb-connections": connections, "mariadb-faults": faults}
+SCENARIOS = {
+    "mariadb-manual": manual,
+    "mariadb-repair": repair,
+    "mariadb-connections": connections,
+    "mariadb-crash": crash,
+    "mariadb-faults": faults,
+}
 
 
 def play(scenarios: Mapping[str, Callable[[MariadbLab], object]], options: Namespace, ground: Path, say: Say) -> dict[str, Any]:

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use sitegate_backend::drivers::replica::under;
 use sitegate_host::lock::Locked;
 use sitegate_host::modes::{PUBLIC_DIRECTORY, ensure_directory};
 use sitegate_replica::files;
@@ -58,8 +59,8 @@ pub(crate) struct State {
 
 impl State {
     pub(crate) fn of(data_dir: &Path) -> Self {
-        let under = |root| files::under(root, data_dir);
-        Self { data_dir: data_dir.to_owned(), runtime: under(RUNTIME_ROOT), durable: under(STATE_ROOT) }
+        let [runtime, durable] = [RUNTIME_ROOT, STATE_ROOT].map(|root| under(root, data_dir));
+        Self { data_dir: data_dir.to_owned(), runtime, durable }
     }
 
     pub(crate) fn create(&self) -> Result<()> {

@@ -3,7 +3,7 @@
 use std::fs::{self, File, TryLockError};
 use std::io::ErrorKind;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -19,12 +19,6 @@ use crate::error::{Error, Result};
 /// the agent keep it aside.
 pub const ORIGINAL: &str = "original";
 const LOCK_AGAIN_AFTER: Duration = Duration::from_millis(2);
-
-/// The directory below `root` that belongs to a data directory.
-#[must_use]
-pub fn under(root: &str, data_dir: &Path) -> PathBuf {
-    Path::new(root).join(data_dir.strip_prefix("/").unwrap_or(data_dir))
-}
 
 /// Reads JSON; `None` if there is no such file.
 pub fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {

@@ -56,6 +56,10 @@ pub const BUILT_IN: [BuiltIn; 3] = [
 ];
 /// The file in the data's directory that identifies the data set.
 pub const IDENTIFIER: &str = ".sitegate-id";
+/// The root of the directories that a reboot empties. A recipe gets its own as `SITEGATE_RUN`.
+pub const RUNTIME_ROOT: &str = "/run/sitegate-replica";
+/// In a recipe's runtime directory: the optional PID file of the primary.
+const PID_FILE: &str = "primary.pid";
 /// The recipe that copies files with rsync.
 pub const FILES: &str = "files";
 /// The recipe for MariaDB.
@@ -102,6 +106,12 @@ impl BuiltIn {
     pub fn names() -> String {
         BUILT_IN.map(|it| it.name).join(", ")
     }
+}
+
+/// The directory below `root` that belongs to a data directory.
+#[must_use]
+pub fn under(root: &str, data_dir: &Path) -> PathBuf {
+    Path::new(root).join(data_dir.strip_prefix("/").unwrap_or(data_dir))
 }
 
 /// [`PROGRAM`] as a recipe can call it.
@@ -283,6 +293,10 @@ impl Backend for ReplicaBackend {
     fn monitor(&self, hook: &Replica, attempt: Attempt) -> Outcome<Health> {
         let run = hook.call("monitor", attempt);
         Box::pin(async { run.await?.try_into() })
+    }
+
+    fn pid_file(&self, hook: &Replica) -> Option<PathBuf> {
+        Some(under(RUNTIME_ROOT, &hook.directory).join(PID_FILE))
     }
 
     fn fence(&self, level: &Replica, attempt: Attempt, _machine: &mut dyn Machine) -> Outcome<String> {

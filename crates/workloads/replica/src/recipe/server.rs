@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use sitegate_api::postgres::Names;
 use sitegate_backend::Driver;
 use sitegate_backend::config::Config as FenceConfig;
-use sitegate_backend::drivers::replica::{IDENTIFIER, Options, Replica, program};
+use sitegate_backend::drivers::replica::{IDENTIFIER, Options, RUNTIME_ROOT, Replica, program, under};
 use sitegate_fence_client::wire::Name;
 use sitegate_host::durable;
 use sitegate_host::lock::Locked;
@@ -25,7 +25,6 @@ use crate::files;
 use crate::marks::Marks;
 use crate::pair::Pair;
 
-const RUNTIME_ROOT: &str = "/run/sitegate-replica";
 const STATE_ROOT: &str = "/var/lib/sitegate-replica";
 /// The file with the token under which the server may be primary. It exists from before the promotion until
 /// after the demotion.
@@ -89,7 +88,7 @@ pub fn levels(fenced: &FenceConfig) -> BTreeMap<&Path, (&Name, &Options)> {
 impl Instance {
     /// The instance that the agent runs with.
     pub(super) fn published(directory: &Path) -> Result<Self> {
-        files::read(&files::under(RUNTIME_ROOT, directory).join(INSTANCE))?.ok_or_else(|| {
+        files::read(&under(RUNTIME_ROOT, directory).join(INSTANCE))?.ok_or_else(|| {
             Error::Blocked(
                 "the agent has not started this server; see `systemctl status sitegate-replica`".to_owned(),
             )
@@ -106,8 +105,8 @@ impl Instance {
     }
 
     pub(super) fn marks(&self) -> Marks {
-        let under = |root| files::under(root, &self.directory);
-        Marks::new(&self.pair, &Names::RECIPE, &under(RUNTIME_ROOT), &under(STATE_ROOT))
+        let [runtime, durable] = [RUNTIME_ROOT, STATE_ROOT].map(|root| under(root, &self.directory));
+        Marks::new(&self.pair, &Names::RECIPE, &runtime, &durable)
     }
 
     pub(super) fn publish(&self) -> Result<()> {
@@ -121,8 +120,8 @@ impl Server {
     /// A server whose recipe knows nothing of the other site, which is enough to check and to fence it.
     #[must_use]
     pub fn new(directory: &Path, options: &Options) -> Self {
-        let runtime = files::under(RUNTIME_ROOT, directory);
-        let durable = files::under(STATE_ROOT, directory);
+        let runtime = under(RUNTIME_ROOT, directory);
+        let durable = under(STATE_ROOT, directory);
         let mut recipe = Recipe::new(options);
         recipe.set("SITEGATE_DIRECTORY", &directory.display());
         recipe.set("SITEGATE_REPLICA", &program().display());
