@@ -103,6 +103,12 @@ class FilesRecipe(unittest.TestCase):
         self.assertEqual((kept / ".sitegate-note").read_text(), "2 files\n")
         self.assertEqual(self.standby.own.stat().st_mode & 0o777, 0o700)
 
+    def test_a_hand_back_removes_what_a_killed_verb_has_left(self):
+        for name in ("stamp.new", "quiet.new", "id"):
+            (self.primary.own / name).touch()
+        self.primary.run("hand-back", "holder")
+        self.assertFalse(self.primary.own.exists())
+
     def test_acls_and_extended_attributes_are_copied(self):
         subprocess.run(["setfacl", "--modify=user:1234:rw", self.primary.data / "old"], check=True)
         os.setxattr(self.primary.data / "old", "user.origin", b"scanner")
