@@ -8,6 +8,7 @@ use std::fs::{self, File, Metadata, TryLockError};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use tracing::warn;
 
@@ -55,6 +56,9 @@ pub enum LockError {
 
 /// The longest pid, with room to spare.
 const PID_BYTES_MAX: usize = 20;
+/// How often, and at what interval, a lock whose holder has died is tried.
+const ORPHAN_TRIES: u32 = 200;
+const ORPHAN_PAUSE: Duration = Duration::from_millis(10);
 
 impl LockFile {
     /// Takes the lock `path`, creating it if need be, and writes our pid into it. A full disk does not keep a
@@ -64,14 +68,27 @@ impl LockFile {
     /// [`LockError::Held`] with the holder's pid; [`LockError::Failed`] if the file cannot be opened or
     /// locked.
     pub fn acquire(path: &Path) -> Result<Self, LockError> {
+        Self::acquire_pausing(path, || std::thread::sleep(ORPHAN_PAUSE))
+    }
+
+    fn acquire_pausing(path: &Path, mut pause: impl FnMut()) -> Result<Self, LockError> {
         let file = open(path).map_err(DurableError::on("open", path))?;
-        let locked = try_lock(&file).map_err(DurableError::on("lock", path))?;
         let found = file.metadata().map_err(DurableError::on("read", path))?;
+        let is_exposed = found.is_file() && found.mode() & 0o077 != 0;
+        let lock = || try_lock(&file).map_err(DurableError::on("lock", path));
+        let mut locked = lock()?;
+        // A child that a killed daemon was starting keeps the lock until it calls exec.
+        for _ in 0..ORPHAN_TRIES {
+            if locked || is_exposed || !has_holder_died(&file) {
+                break;
+            }
+            pause();
+            locked = lock()?;
+        }
         let held = || LockError::Held {
             path: path.to_path_buf(),
             holder: written_pid(&file).map_or_else(|| "?".to_owned(), |pid| pid.to_string()),
         };
-        let is_exposed = found.is_file() && found.mode() & 0o077 != 0;
         if !is_at(path, &found) || !locked && (!is_exposed || is_held_by_daemon(&file, &found)) {
             return Err(held());
         }
@@ -87,7 +104,7 @@ impl LockFile {
     }
 
     fn signed(file: File, replaced: Option<File>) -> Self {
-        // The pid is for people. Without it, the second daemon's error names process `?`.
+        // Without the pid, the second daemon's error names process `?`.
         let _ = file
             .set_len(0)
             .and_then(|()| file.write_all_at(format!("{}\n", std::process::id()).as_bytes(), 0));
@@ -131,6 +148,10 @@ fn written_pid(file: &File) -> Option<i32> {
     let mut text = [0; PID_BYTES_MAX];
     let length = file.read_at(&mut text, 0).ok()?;
     str::from_utf8(&text[..length]).ok()?.trim().parse().ok()
+}
+
+fn has_holder_died(file: &File) -> bool {
+    written_pid(file).is_some_and(|pid| !process::stat(pid).is_some_and(|it| it.alive()))
 }
 
 /// Whether a daemon of an earlier release holds the file: a process of root or of the file's owner that wrote
@@ -187,6 +208,17 @@ mod tests {
         let _inherited = held._file.0.try_clone().unwrap();
         drop(held);
         LockFile::acquire(&path).unwrap();
+    }
+
+    #[test]
+    fn only_the_child_of_a_dead_holder_is_waited_for() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("lock");
+        let mut child = Some(LockFile::acquire(&path).unwrap());
+        LockFile::acquire_pausing(&path, || panic!("the holder is alive")).unwrap_err();
+        fs::write(&path, i32::MAX.to_string()).unwrap();
+        assert!(matches!(LockFile::acquire_pausing(&path, || {}), Err(LockError::Held { .. })));
+        LockFile::acquire_pausing(&path, || drop(child.take())).unwrap();
     }
 
     #[test]
