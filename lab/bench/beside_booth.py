@@ -79,7 +79,11 @@ class Booth:
         for daemon in self.daemons.values():
             daemon.kill()
             daemon.wait()
-        self.network.unmake()
+        try:
+            # A crm_ticket outlives its daemon, and would write its CIB file into a directory that is being removed.
+            until("booth's programs have ended", self.network.is_idle, ANSWER_S_MAX)
+        finally:
+            self.network.unmake()
 
     def client(self, *arguments, ticket=(), at=HOLDER):
         line = [*self.network.enter(at), self.programs / "booth", *arguments, "-c", self.configuration, *ticket]

@@ -65,6 +65,11 @@ class Network:
             # A delayed node's frames pass a second bridge, where they must not be judged again.
             'iifname "near*" accept\noifname "near*" accept\njump faults\n}\n}\n'))
 
+    def is_idle(self):
+        """Whether no process runs on any node."""
+        return not any(subprocess.run(["ip", "netns", "pids", self.namespace(node)], capture_output=True).stdout
+                       for node in range(1, self.nodes + 1))
+
     def unmake(self):
         """Whatever there is of it. The lab needs none of this: its namespaces end with its own /run/netns."""
         for namespace in [self.switch, *map(self.namespace, range(1, self.nodes + 1))]:
