@@ -34,6 +34,7 @@ pub use program::{Program, nothing_to_check};
 #[must_use]
 pub fn main(program: &Program) -> ExitCode {
     sitegate_sys::defer_hangup();
+    sitegate_sys::limit_heap_slack();
     start(program, std::env::args_os().skip(1)).into()
 }
 

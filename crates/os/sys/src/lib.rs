@@ -92,6 +92,20 @@ pub fn take_passed_descriptors() -> Vec<OwnedFd> {
     (FIRST..).take(count as usize).map_while(take).collect()
 }
 
+/// Limits the free memory at the end of each thread's heap to 2 MiB (mallopt(3)). [`trim_heap`] does not
+/// reach that memory, and by itself glibc keeps twice the size of the largest block that was ever freed. Call
+/// it before the first thread starts. With other C libraries it does nothing.
+pub fn limit_heap_slack() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: it takes no pointer, and touches nothing that is allocated. A refused value changes nothing.
+    unsafe {
+        libc::mallopt(libc::M_TRIM_THRESHOLD, 2 << 20);
+        // That also stops this threshold from rising. Left at 128 KiB, it would add half to the page faults of
+        // a start with 10 000 tickets.
+        libc::mallopt(libc::M_MMAP_THRESHOLD, 32 << 20);
+    }
+}
+
 /// Gives the pages that the allocator has free back to the kernel (malloc_trim(3)); by itself glibc does that
 /// only at the end of its heap. Other threads' allocations wait meanwhile. With other C libraries it does
 /// nothing.
@@ -137,4 +151,32 @@ pub fn exec(command: &Command) -> std::io::Result<Infallible> {
         }
     }
     Err(std::io::Error::last_os_error())
+}
+
+#[cfg(all(test, target_env = "gnu"))]
+mod tests {
+    use std::hint::black_box;
+
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn anonymous_bytes() -> usize {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap();
+        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
+        1024 * line.trim_end_matches("kB").trim().parse::<usize>().unwrap()
+    }
+
+    /// It measures the whole process, so it must stay the only test of this program.
+    #[test]
+    fn a_thread_returns_the_memory_that_it_has_freed() {
+        limit_heap_slack();
+        let before = anonymous_bytes();
+        // By default, the first block raises glibc's thresholds, and the second then stays resident.
+        let work = || [30, 24].into_iter().for_each(|size| drop(black_box(vec![1_u8; size * MIB])));
+        std::thread::spawn(work).join().unwrap();
+        trim_heap();
+        let kept = anonymous_bytes().saturating_sub(before);
+        assert!(kept < 12 * MIB, "{} MiB are still resident", kept / MIB);
+    }
 }
