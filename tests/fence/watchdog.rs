@@ -6,6 +6,7 @@ use std::io::Read;
 use std::os::unix::fs::OpenOptionsExt;
 
 use rustix::fs::{CWD, Mode, OFlags, mkfifoat};
+use rustix::io::Errno;
 use sitegate_fence_client::ClientError;
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::wire::{Incarnation, Token};
@@ -31,6 +32,16 @@ impl Device {
     fn open(site: &Site) -> Self {
         let flags = OFlags::NONBLOCK.bits().cast_signed();
         Self(File::options().read(true).custom_flags(flags).open(site.path("watchdog")).unwrap())
+    }
+
+    /// Without a reader, the device seems to be gone. A child of another test is one until its `exec`.
+    async fn unplug(self, site: &Site) {
+        drop(self);
+        let flags = OFlags::WRONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        eventually("the FIFO has no reader", || {
+            rustix::fs::open(site.path("watchdog"), flags, Mode::empty()).err() == Some(Errno::NXIO)
+        })
+        .await;
     }
 
     /// The bytes written since the last call.
@@ -91,7 +102,7 @@ async fn nothing_is_armed_without_it() {
     assert!(printed.contains("there is no watchdog at"), "{printed}");
     let device = Device::at(&site);
     let (client, _events) = site.up().await;
-    drop(device); // without a reader, the device seems to be gone
+    device.unplug(&site).await;
     let refused = client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap_err();
     assert!(
         matches!(&refused, ClientError::Failed(why) if why.contains("without the watchdog")),
