@@ -277,8 +277,9 @@ mod tests {
         watchdog.pet().unwrap();
         watchdog.allow_stop().unwrap();
         drop(watchdog);
-        let mut told = Vec::new();
-        reader.read_to_end(&mut told).unwrap();
-        assert_eq!(told, [PET, MAGIC].concat());
+        // Not up to the end of the file: a child of another test keeps the FIFO open until its `exec`.
+        let mut told = [0; 16];
+        let length = reader.read(&mut told).unwrap();
+        assert_eq!(told[..length], [PET, MAGIC].concat());
     }
 }
