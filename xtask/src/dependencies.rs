@@ -75,8 +75,6 @@ const IN_PURE: [&str; 17] = [
     "litemap",
     "rustc-hash",
     "smallvec",
-    // A lock that is only ever tried, around the texts of long names:
-
     // Dependencies of serde's derive macro, at compile time:
     "proc-macro2",
     "quote",

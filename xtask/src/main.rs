@@ -8,9 +8,6 @@ mod fuzz;
 mod launch;
 mod mutants;
 
-// This dependency is only here for its features: see Cargo.toml.
-use hashbrown as _;
-
 use std::ffi::OsString;
 use std::process::ExitCode;
 
