@@ -117,6 +117,16 @@ impl Alarms {
         }
     }
 
+    /// Keeps the incidents about an unreachable `member` open until its absence is a problem, which takes a grace period.
+    pub(crate) fn note_unreachable(&mut self, problems: &[Problem], member: &str, now_ms: u64) {
+        let is_about = |it: &Problem| it.member.as_deref() == Some(member);
+        if !problems.iter().any(|it| it.id.is_absence() && is_about(it)) {
+            for alarm in self.0.iter_mut().filter(|it| is_about(&it.cause)) {
+                alarm.seen_ms = now_ms;
+            }
+        }
+    }
+
     /// Keeps the incidents open while tickets are not running yet. That includes warnings, since other members may have
     /// sent them as critical. Once a ticket has a problem for that, its own incident takes over. A member that cannot tell
     /// whether the tickets run keeps its critical incidents open.

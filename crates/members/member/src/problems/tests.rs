@@ -889,3 +889,15 @@ fn an_earlier_problem_or_a_lost_arbitrator_explains_no_degraded_replica() {
         assert!(causes(&world).contains(expected), "{}", causes(&world));
     }
 }
+
+#[test]
+fn a_member_is_unreachable_before_its_absence_is_a_problem() {
+    let mut world = World::new();
+    world.dead = Some(TIEBREAK);
+    for (seconds, unreachable, is_problem) in [(3, "", false), (1, "tiebreak", false), (2, "tiebreak", true)]
+    {
+        assert_eq!(world.after(seconds)[LYON].contains("member-unreachable"), is_problem);
+        let outlook = world.nodes[LYON].monitor.outlook().unwrap();
+        assert_eq!(String::from_iter(outlook.prospects.unreachable()), unreachable);
+    }
+}

@@ -107,7 +107,11 @@ fn incidents(api: &Api, problems: &[Problem]) -> Vec<Event> {
         (is_informed && !do_all_run).then(|| crate::events::during_recovery(problems, unix_ms()));
     let problems = recovering.as_deref().unwrap_or(problems);
     let names = &api.shared.names;
+    let outlook = api.monitor.outlook();
     events.with_alarms(|alarms| {
+        for member in outlook.iter().flat_map(|it| it.prospects.unreachable()) {
+            alarms.note_unreachable(problems, member, unix_ms());
+        }
         if names.all().count() > 1 {
             alarms.note_own_restart(problems, &names.name(names.me()), unix_ms());
         }

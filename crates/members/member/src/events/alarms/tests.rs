@@ -1,3 +1,5 @@
+use std::ops::Range;
+
 use super::*;
 use crate::events::problems::example;
 
@@ -209,6 +211,33 @@ fn a_member_that_was_down_ends_its_warning_together_with_the_others() {
             })
         });
         assert_eq!([own, others], [Some(back + 14); 2]);
+    }
+}
+
+#[test]
+fn an_incident_does_not_end_as_its_member_becomes_unreachable() {
+    // The first problem is last seen in second 19, so its incident would end in second 29.
+    let ends = |first: &str, member: &str, unreachable: Range<u64>| {
+        let (first, mut alarms) = ([example(first, "paris", None)], Alarms::default());
+        let absence = [Problem { occurrence: "again".into(), ..example("member-unreachable", member, None) }];
+        let absent = unreachable.start + 2..unreachable.end;
+        Vec::from_iter((0..200).filter(|second| {
+            let problems = match second {
+                0..20 => &first[..],
+                _ if absent.contains(second) => &absence,
+                _ => &[],
+            };
+            if unreachable.contains(second) {
+                alarms.note_unreachable(problems, member, second * 1000);
+            }
+            let events = alarms.update(problems, None, second * 1000);
+            events.iter().any(|it| it.kind == EventKind::IncidentEnded)
+        }))
+    };
+    for first in ["member-unreachable", "holder-unreachable", "disk-fails", "service-down"] {
+        assert_eq!(ends(first, "paris", 28..60), [69], "{first}");
+        assert_eq!(ends(first, "paris", 28..30), [39], "{first}, and then late heartbeats");
+        assert_eq!(ends(first, "lyon", 28..60), [29, 69], "{first}, and then another member");
     }
 }
 
