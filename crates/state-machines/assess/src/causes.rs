@@ -8,6 +8,7 @@ use sitegate_protocol::{Ballot, MemberId, Registers, TicketName};
 
 use crate::facts::Facts;
 use crate::report::ReportedProblem;
+use crate::settle::{Obstacle, Outcome};
 
 /// How much earlier than its cause a consequence may be noticed, in ms. This includes the difference between two
 /// members' clocks.
@@ -49,9 +50,10 @@ impl Facts<'_> {
             return false;
         }
         let is_dead = cause.id.is_absence() || cause.id == Id::DiskFails;
+        let costs_vote = is_dead || cause.id == Id::MemberNotVoting;
         let is_own = cause.member.is_some() && cause.member == effect.member;
         match (&effect.id, &effect.ticket) {
-            (Id::QuorumAtRisk, _) => is_dead || cause.id == Id::MemberNotVoting,
+            (Id::QuorumAtRisk, _) => costs_vote,
             (Id::MemberNotVoting, _) => is_own && cause.id == Id::DiskFails,
             (Id::CannotAcquire, None) => is_own && matches!(cause.id, Id::DiskFails | Id::FenceDaemonDown),
             (Id::RenewalsSuspended, _) => {
@@ -60,7 +62,11 @@ impl Facts<'_> {
             (Id::PostgresDegraded | Id::ReplicaDegraded, Some(ticket)) => {
                 (is_dead || cause.id == Id::SiteDeparted) && self.may_run(ticket, cause.member)
             }
-            (Id::NoFailoverTarget, Some(ticket)) => self.takes_target(cause, ticket),
+            (Id::NoFailoverTarget, Some(ticket)) => {
+                self.takes_target(cause, ticket)
+                    || (costs_vote
+                        && cause.member.is_some_and(|voter| self.failover_lacks_vote(ticket, voter)))
+            }
             (Id::ServiceDown, Some(ticket)) => {
                 (is_own && cause.id == Id::DiskFails) || (cause.id.is_outage() && self.needs(ticket, cause))
             }
@@ -110,6 +116,14 @@ impl Facts<'_> {
             | Id::StartFailed => is_at_target && is_of_group,
             _ => false,
         }
+    }
+
+    /// Whether a site would take `ticket` over, but has no quorum without `voter`. The holder does not count, since a
+    /// failover never has its vote.
+    fn failover_lacks_vote(&self, ticket: &TicketName, voter: MemberId) -> bool {
+        let Some((holder, Outcome::Nowhere(obstacle))) = self.failover(ticket) else { return false };
+        voter != holder
+            && matches!(obstacle.root(), Obstacle::NoQuorum(_, missing) if missing.contains(&voter))
     }
 
     fn may_run(&self, ticket: &TicketName, site: Option<MemberId>) -> bool {

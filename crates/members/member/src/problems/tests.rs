@@ -851,13 +851,13 @@ fn handing_over(needs: &Needs) -> World {
     world
 }
 
-/// Each cause that lyon sees, with its consequences in brackets.
-fn causes(world: &World) -> String {
+/// Each cause that `node` sees, with its consequences in brackets.
+fn causes(world: &World, node: usize) -> String {
     let of_cause = |cause: sitegate_api::Cause<'_>| {
         let consequences = Vec::from_iter(cause.consequences.iter().map(|it| it.id.as_str()));
         format!("{} [{}]", cause.problem.id, consequences.join(" "))
     };
-    Vec::from_iter(sitegate_api::Cause::all(&world.nodes[LYON].problems).into_iter().map(of_cause)).join(", ")
+    Vec::from_iter(sitegate_api::Cause::all(&world.nodes[node].problems).into_iter().map(of_cause)).join(", ")
 }
 
 #[test]
@@ -865,13 +865,52 @@ fn a_dead_host_is_one_cause_before_and_after_the_failover() {
     let mut world = World::new();
     world.dead = Some(PARIS);
     world.after(65);
-    assert_eq!(causes(&world), "holder-unreachable [ticket-not-running quorum-at-risk]");
+    assert_eq!(causes(&world, LYON), "holder-unreachable [ticket-not-running quorum-at-risk]");
     world.put(&held(Tenancy { site: id(LYON), token: Token(514), ..example::tenancy() }));
     world.after(6);
-    assert_eq!(causes(&world), "member-unreachable [no-failover-target quorum-at-risk]");
+    assert_eq!(causes(&world, LYON), "member-unreachable [no-failover-target quorum-at-risk]");
     world.nodes[LYON].find(ProblemId::ServiceDown, Some(db()));
     world.after(1);
-    assert_eq!(causes(&world), "service-down [], member-unreachable [no-failover-target quorum-at-risk]");
+    assert_eq!(
+        causes(&world, LYON),
+        "service-down [], member-unreachable [no-failover-target quorum-at-risk]"
+    );
+}
+
+/// The ways to lose the arbitrator's vote, each with its problem, and its consequences apart from the failover.
+const LOST_VOTES: [(Fault, &str, &[&str]); 4] = [
+    (|it| it.dead = Some(TIEBREAK), "member-unreachable", &["quorum-at-risk"]),
+    (
+        |it| it.nodes[TIEBREAK].snapshot.view.standing = StandingView::Recovering,
+        "member-not-voting",
+        &["quorum-at-risk"],
+    ),
+    (|it| it.nodes[TIEBREAK].status.quarantined = true, "member-not-voting", &["quorum-at-risk"]),
+    (|it| it.nodes[TIEBREAK].host.is_commit_stuck = true, "disk-fails", &[]),
+];
+
+#[test]
+fn a_lost_vote_explains_a_failover_that_needs_it() {
+    for (fault, cause, others) in LOST_VOTES {
+        let mut world = World::new();
+        fault(&mut world);
+        world.after(10);
+        let expected = format!("{cause} [{}]", [&["no-failover-target"], others].concat().join(" "));
+        for node in (0..3).filter(|node| Some(*node) != world.dead) {
+            assert_eq!(causes(&world, node), expected, "at {}", NAMES[node]);
+        }
+    }
+}
+
+#[test]
+fn a_lost_vote_does_not_explain_a_site_in_standby() {
+    for (fault, cause, others) in LOST_VOTES {
+        let mut world = World::new();
+        fault(&mut world);
+        world.nodes[LYON].status.standby = Some(Standby::Keep);
+        world.after(10);
+        assert_eq!(causes(&world, LYON), format!("no-failover-target [], {cause} [{}]", others.join(" ")));
+    }
 }
 
 #[test]
@@ -879,14 +918,14 @@ fn an_earlier_problem_or_a_lost_arbitrator_explains_no_degraded_replica() {
     for (dead, head_start_s, expected) in [
         (PARIS, 0, "holder-unreachable [quorum-at-risk replica-degraded]"),
         (PARIS, 30, "holder-unreachable [quorum-at-risk], replica-degraded []"),
-        (TIEBREAK, 0, "replica-degraded [no-failover-target], member-unreachable [quorum-at-risk]"),
+        (TIEBREAK, 0, "member-unreachable [no-failover-target quorum-at-risk], replica-degraded []"),
     ] {
         let mut world = World::new();
         world.nodes[LYON].find(ProblemId::ReplicaDegraded, Some(db()));
         world.after(head_start_s);
         world.dead = Some(dead);
         world.after(10);
-        assert!(causes(&world).contains(expected), "{}", causes(&world));
+        assert!(causes(&world, LYON).contains(expected), "{}", causes(&world, LYON));
     }
 }
 
