@@ -1,7 +1,7 @@
 ---
 namespace: sitegate
 name: geo
-version: 0.6.0
+version: 0.7.0
 readme: README.md
 description: Sets up and operates sitegate, a ticket arbiter for geo clusters.
 authors: [The sitegate contributors]

@@ -94,7 +94,7 @@ class Packages(unittest.TestCase):
 
     def test_the_metadata_has_an_upgradable_version_the_libraries_and_no_address(self):
         version = run("dpkg-deb", "--field", self.file("sitegate_*.deb"), "Version").strip()
-        run("dpkg", "--compare-versions", version, "gt", "0.6.0")
+        run("dpkg", "--compare-versions", version, "gt", "0.7.0")
         self.assertRegex(run("dpkg-deb", "--field", self.file("sitegate_*.deb"), "Depends"), r"libc6 \(>= 2\.\d+\), libgcc-s1")
         self.assertIn("libc.so.6(GLIBC_2.", run("rpm", "-qp", "--requires", self.file("sitegate-[0-9]*.rpm"), env=self.home))
         for file in (*self.out.glob("*.deb"), *self.out.glob("*.rpm")):

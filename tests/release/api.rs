@@ -77,6 +77,7 @@ async fn at_a_site(client: Client, drill: DrillRequest, starts: StartsQuery) -> 
     let _: Departure = client.set_departing(true).await?;
     let _: SiteIdentity = client.site_identity().await?;
     let _: Option<String> = client.stand_down().await?;
+    let _: Successor = client.name_successor(&Successor { node: None, fitter_than: 2 }).await?;
     client.fence_allowances().await?;
     client.reload_fence_daemon().await?;
     client.replace_fence_plans(&["db".to_owned()]).await?;
