@@ -35,7 +35,7 @@ impl Release {
             Self(directory)
         };
         let all: Vec<Self> = stored.map(|entry| copy_of(entry.unwrap().path())).collect();
-        assert!(all.len() >= 6, "a release is missing");
+        assert!(all.len() >= 8, "a release is missing");
         all
     }
 
