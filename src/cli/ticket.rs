@@ -267,10 +267,12 @@ pub(super) async fn remove(
     let edit = SiteEdit { ticket: name.to_string(), token, hand_back, ..SiteEdit::default() };
     let is_changed = sites.check(&edit).await? || is_listed;
     if let Some(heir) = heir.as_ref().filter(|_| is_live) {
+        let mut preparation = sites.preparation(&edit)?;
+        preparation.plan_hand_back(name.as_str(), heir)?;
         if !args.dry_run {
             hand_back::announce(name, heir);
+            preparation.hand_back_live(heir)?;
         }
-        sites.preparation(&edit)?.hand_back_live(name.as_str(), heir, args.dry_run)?;
     }
     if args.dry_run {
         let result = if is_changed { "would be removed" } else { "is removed already" };

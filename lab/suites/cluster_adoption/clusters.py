@@ -44,6 +44,8 @@ class Clusters(Sites, Bare):
             return with_stonith(shop(site, self.options.slow, stopped), "")
         meta = f'<meta_attributes id="mydb-meta"><nvpair id="mydb-role" name="target-role" value="{stopped}"/></meta_attributes>'
         mydb = writer("mydb", "db", site, timeout_s=DEFAULT_TIMEOUT_S).replace("<operations>", f"{meta}<operations>")
+        if self.options.scenarios == "members":
+            mydb = f'<group id="shop">{mydb}</group>'
         return with_stonith(mydb + ledger("books", site, DEFAULT_TIMEOUT_S, unpromoted), GATES if has_booth else "")
 
     def all_nodes(self) -> list[Host]:

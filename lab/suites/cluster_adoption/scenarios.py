@@ -46,6 +46,27 @@ def create(lab: Clusters) -> None:
     expect(lab.configuration() == before, f"the CIBs are as they were: {lab.configuration()}")
 
 
+def members(lab: Clusters) -> None:
+    """At lyon, a member of the gated group is disabled, and not the group."""
+    before, lyon = lab.configuration(), lab.nodes("lyon")[0]
+    hand_back = "sitegate ticket remove db --hand-back --ssh"
+    shared = '<meta_attributes id="shared"><nvpair id="shared-role" name="target-role" value="Started"/></meta_attributes>'
+    dummy = '<primitive id="{}" class="ocf" provider="pacemaker" type="Dummy">{}</primitive>'.format
+    with lab.without_gap(db="paris"):
+        lab.do("$", CREATE.replace("mydb", "shop"), says="lyon: will enable mydb")
+        member = dummy("web", '<meta_attributes id-ref="shared"/>')
+        lyon.run("cibadmin", "--create", "--scope", "resources", "--xml-text", dummy("other", shared))
+        lyon.run("cibadmin", "--modify", "--scope", "resources", "--xml-text", f'<group id="shop">{member}</group>')
+        adopted = lab.configuration()
+        lab.do("$", hand_back, 1, "web would start here")
+        expect(lab.configuration() == adopted, "a refused hand-back changes no CIB")
+        lab.expect_healthy()
+        lyon.sh("""for id in web other; do cibadmin --delete --xpath "//primitive[@id='$id']"; done""")
+        lab.do("$", hand_back, says="runs at paris without sitegate")
+        lab.hold(lab.times.lease_s / 2)
+    expect(lab.configuration() == before, f"the CIBs are as they were: {lab.configuration()}")
+
+
 def undone(lab: Clusters) -> None:
     """paris cannot take the ticket, which gates one resource already and is granted by hand."""
     for site, grant in (("paris", "crm_ticket --ticket db --grant --force &&"), ("lyon", "")):
@@ -164,6 +185,7 @@ def administrators_year(lab: Clusters) -> None:
 
 SCENARIOS: dict[str, Callable[[Clusters], None]] = {
     "create": create,
+    "members": members,
     "undone": undone,
     "killed": killed,
     "power-cut": power_cut,

@@ -20,6 +20,7 @@ pub use reading::Subject;
 use store::Store;
 
 use crate::check::of_cluster;
+use crate::gates::GatedState;
 
 /// How long the nodes may take to report that they keep the deadlines.
 const READY_WITHIN: Duration = Duration::from_secs(60);
@@ -170,10 +171,43 @@ pub fn gate(subject: &Subject, in_force: bool) -> io::Result<()> {
 /// Removes what [`gate`] has added. Shielded resources keep running, and others cannot start.
 ///
 /// # Errors
-/// The resources would stop, or Pacemaker refuses a change.
+/// A resource would start or stop, or Pacemaker refuses a change.
 pub fn ungate(ticket: &str) -> io::Result<()> {
+    try_ungate(ticket)?;
     let store = Store::live();
     store.apply(&store.read(|reading| edits::ungate(reading, ticket))?)
+}
+
+/// Tries [`ungate`] on a copy of the CIB, unless the ticket is shielded.
+///
+/// # Errors
+/// A resource would start or stop, now or once a node is available.
+pub fn try_ungate(ticket: &str) -> io::Result<()> {
+    let copy = Store::live().copy()?;
+    let (placements, edits, tied) = copy.read(|reading| {
+        let tied = edits::tied(reading, ticket).into_iter().map(|(id, state)| (id.to_owned(), state));
+        let placements = edits::delete_added(reading, ticket, "rsc_location");
+        Ok((placements, edits::ungate(reading, ticket)?, Vec::from_iter(tied)))
+    })?;
+    if tied.is_empty() {
+        return Ok(());
+    }
+    // The rules for nodes also hold back members of a group that need no ticket, so they are no part of the comparison.
+    let before = copy.apply(&placements).and_then(|()| copy.simulate())?;
+    let after = copy.apply(&edits).and_then(|()| copy.simulate())?;
+    let stopped = tied.iter().filter(|(_, state)| *state == GatedState::Running);
+    let members = stopped.filter_map(|(id, _)| after.members.get(id)).flatten().map(String::as_str);
+    let enabled = members.filter(|id| after.any(id, |it| !it.disabled && it.bundle.is_none()));
+    if let Some(id) = enabled.chain(before.disturbed_since(&after)).next() {
+        return Err(io::Error::other(format!(
+            "{id} would start here without its ticket: give it a target-role of its own, in place of a template's or a shared one"
+        )));
+    }
+    after.disturbed_since(&before).next().map_or(Ok(()), |id| {
+        Err(io::Error::other(format!(
+            "{id} would stop here: it shares its target-role with a gated resource"
+        )))
+    })
 }
 
 /// The attributes that `ticket` had in the CIB before sitegate came, such as those of booth's `geostore`.

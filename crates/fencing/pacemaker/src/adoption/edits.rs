@@ -27,7 +27,7 @@ pub(super) enum Action {
     Merge { path: String, xml: String },
     /// Deletes the element at a path, if there is one.
     Delete(String),
-    /// Sets or removes a resource's own `target-role`.
+    /// Sets or removes a resource's own `target-role`, and leaves that of its members alone.
     TargetRole { resource: String, role: Option<&'static str> },
 }
 
@@ -153,9 +153,8 @@ pub(super) fn gate(reading: &Reading<'_, '_>, subject: &Subject, in_force: bool)
     let mut edits = Vec::from_iter((!merge.steps.is_empty()).then(|| merge.provided(&condition)));
     // Until its constraint exists, only `target-role` keeps a standby from running.
     if !in_force && !reading.is_active(subject)? {
-        let tied = added(reading, ticket).into_iter().filter(|it| it.has_tag_name("rsc_ticket"));
-        let resources = tied.filter_map(|it| it.attribute("rsc")).chain(ungated.map(|(id, _)| id));
-        edits.extend(resources.flat_map(|id| enable(reading, id)));
+        edits
+            .extend(tied(reading, ticket).into_iter().chain(ungated).flat_map(|(id, _)| enable(reading, id)));
     }
     edits.extend(leftovers(reading, ticket));
     Ok(edits)
@@ -175,20 +174,55 @@ fn unready<'a>(reading: &Reading<'a, '_>, subject: &Subject) -> io::Result<BTree
     Ok(found)
 }
 
+/// The `target-role` pairs of the resource `id` and of its members.
+fn target_roles<'a, 'input>(
+    reading: &Reading<'a, 'input>,
+    id: &str,
+) -> impl Iterator<Item = Node<'a, 'input>> {
+    let all = reading.resource(id).into_iter().flat_map(|it| it.descendants());
+    all.filter(|it| it.attribute("name") == Some("target-role"))
+}
+
+/// Whether a `target-role` pair keeps its resource from reaching `state`.
+fn holds_back(pair: Node<'_, '_>, state: GatedState) -> bool {
+    match &*pair.attribute("value").unwrap_or_default().to_ascii_lowercase() {
+        "stopped" => true,
+        "unpromoted" | "slave" => state == GatedState::Promoted,
+        _ => false,
+    }
+}
+
+/// Changes a `target-role` pair. `step` gets the name of its resource.
+fn set_role(pair: Node<'_, '_>, role: &str, step: impl Fn(&str) -> String) -> Option<Edit> {
+    let (pair, owner) = (pair.attribute("id")?, pair.parent()?.parent()?.attribute("id")?);
+    let xml = format!(r#"<nvpair id="{pair}" value="{role}"/>"#);
+    Some(Edit {
+        action: Action::Merge { path: format!("//nvpair[@id='{pair}']"), xml },
+        steps: vec![step(owner)],
+    })
+}
+
 fn enable(reading: &Reading<'_, '_>, id: &str) -> Vec<Edit> {
-    let holds_back = |it: &Node<'_, '_>| {
-        let is_role = |role: &str| ["stopped", "unpromoted", "slave"].contains(&&*role.to_ascii_lowercase());
-        it.attribute("name") == Some("target-role") && it.attribute("value").is_some_and(is_role)
-    };
-    let edit = |pair: Node<'_, '_>| {
-        let (pair, owner) = (pair.attribute("id")?, pair.parent()?.parent()?.attribute("id")?);
-        let xml = format!(r#"<nvpair id="{pair}" value="Started"/>"#);
-        Some(Edit {
-            action: Action::Merge { path: format!("//nvpair[@id='{pair}']"), xml },
-            steps: vec![format!("enable {owner}, which then waits for the ticket")],
-        })
-    };
-    reading.resource(id).iter().flat_map(Node::descendants).filter(holds_back).filter_map(edit).collect()
+    let step = |owner: &str| format!("enable {owner}, which then waits for the ticket");
+    let pairs = target_roles(reading, id).filter(|it| holds_back(*it, GatedState::Promoted));
+    pairs.filter_map(|it| set_role(it, "Started", step)).collect()
+}
+
+/// Undoes [`enable`], and keeps a resource that was never disabled from reaching `state` too. A member's `target-role`
+/// overrides that of its group or clone, so every pair has to change.
+fn disable(reading: &Reading<'_, '_>, id: &str, state: GatedState) -> Vec<Edit> {
+    let role = if state == GatedState::Promoted { reading.roles()[1] } else { "Stopped" };
+    let step = |owner: &str| format!("set target-role={role} for {owner}");
+    let owners = Vec::from_iter(target_roles(reading, id).filter_map(|it| it.parent()?.parent()));
+    let is_covered = |member: Node<'_, '_>| member.ancestors().any(|it| owners.contains(&it));
+    // A bundle's containers follow only the bundle's own pair.
+    let mut members = reading.index.primitives(id).into_iter().chain(reading.index.get("bundle", id));
+    let whole = (!members.all(is_covered)).then(|| Edit {
+        action: Action::TargetRole { resource: id.to_owned(), role: Some(role) },
+        steps: vec![step(id)],
+    });
+    let pairs = target_roles(reading, id).filter(|it| !holds_back(*it, state));
+    pairs.filter_map(|it| set_role(it, role, step)).chain(whole).collect()
 }
 
 /// The constraints that sitegate has added for `ticket`.
@@ -204,20 +238,34 @@ fn added<'a, 'input>(reading: &Reading<'a, 'input>, ticket: &str) -> Vec<Node<'a
         .collect()
 }
 
+/// The resources that only an added constraint keeps from running, each with the state that it gates.
+pub(super) fn tied<'a>(reading: &Reading<'a, '_>, ticket: &str) -> Vec<(&'a str, GatedState)> {
+    let gate = |it: Node<'a, '_>| {
+        let state = if it.has_attribute("rsc-role") { GatedState::Promoted } else { GatedState::Running };
+        Some((it.attribute("rsc").filter(|_| it.attribute("ticket") == Some(ticket))?, state))
+    };
+    added(reading, ticket).into_iter().filter_map(gate).collect()
+}
+
+/// Deletes the added constraints that are `element`s.
+pub(super) fn delete_added(reading: &Reading<'_, '_>, ticket: &str, element: &str) -> Vec<Edit> {
+    let ids = added(reading, ticket)
+        .into_iter()
+        .filter(|it| it.has_tag_name(element))
+        .filter_map(|it| it.attribute("id"));
+    ids.map(|id| Action::Delete(format!("//constraints/*[@id='{id}']")).into()).collect()
+}
+
 pub(super) fn ungate(reading: &Reading<'_, '_>, ticket: &str) -> io::Result<Vec<Edit>> {
     let (added, is_shielded) = (added(reading, ticket), reading.cib.shielded.contains(ticket));
     let mut edits = Vec::new();
-    for constraint in added.iter().filter(|it| it.has_tag_name("rsc_ticket") && !is_shielded) {
+    for (id, state) in tied(reading, ticket) {
         if reading.is_granted(ticket) {
             return Err(io::Error::other(format!("the ticket {ticket} is still granted in the CIB")));
         }
-        let role = if constraint.has_attribute("rsc-role") { reading.roles()[1] } else { "Stopped" };
-        let resource = constraint.attribute("rsc").unwrap_or_default().to_owned();
-        let steps = vec![format!("set target-role={role} for {resource}")];
-        edits.push(Edit { action: Action::TargetRole { resource, role: Some(role) }, steps });
+        edits.extend(disable(reading, id, state));
     }
-    let ids = added.iter().filter_map(|it| it.attribute("id"));
-    edits.extend(ids.map(|id| Action::Delete(format!("//constraints/*[@id='{id}']")).into()));
+    edits.extend(["rsc_ticket", "rsc_location"].into_iter().flat_map(|it| delete_added(reading, ticket, it)));
     if is_shielded {
         let mut kept = reading.constraints_of(&interim(ticket));
         kept.retain(|it| !added.contains(it));
@@ -297,5 +345,45 @@ mod tests {
         assert!(ungating("<ticket_state id='T' granted='true'/>").is_err());
         let disable = Action::TargetRole { resource: "db".to_owned(), role: Some("Stopped") };
         assert_eq!(ungating("").unwrap()[0].action, disable);
+    }
+
+    #[test]
+    fn a_hand_back_disables_every_member_that_could_start() {
+        let role = |id: &str, value: &str| {
+            format!(
+                "<meta_attributes id='{id}-m'><nvpair id='{id}-r' name='target-role' value='{value}'/></meta_attributes>"
+            )
+        };
+        let [a, b] = ["a", "b"].map(|id| format!("<primitive id='{id}'>{}</primitive>", role(id, "Started")));
+        let stopped = format!("<primitive id='b'>{}</primitive>", role("b", "stopped"));
+        for (resource, gated_role, expected) in [
+            (format!("<group id='g'>{a}{b}</group>"), "", &["Stopped for a", "Stopped for b"][..]),
+            (format!("<group id='g'>{a}{stopped}</group>"), "", &["Stopped for a"]),
+            (
+                format!("<group id='g'>{a}<primitive id='b'/></group>"),
+                "",
+                &["Stopped for a", "Stopped for g"],
+            ),
+            (
+                format!("<clone id='g'>{}{a}</clone>", role("g", "Slave")),
+                "",
+                &["Stopped for g", "Stopped for a"],
+            ),
+            (format!("<bundle id='g'>{a}</bundle>"), "", &["Stopped for a", "Stopped for g"]),
+            (format!("<master id='g'>{a}</master>"), "rsc-role='Master'", &["Slave for a"]),
+        ] {
+            let added = format!("<rsc_ticket id='sitegate-T.gates-g' ticket='T' rsc='g' {gated_role}/>");
+            let edits = read(&cib(&resource, &added, ""), |it| ungate(it, "T")).unwrap();
+            assert_eq!(
+                edits.last().unwrap().action,
+                Action::Delete("//constraints/*[@id='sitegate-T.gates-g']".to_owned())
+            );
+            let steps = Vec::from_iter(edits.into_iter().flat_map(|it| it.steps));
+            assert_eq!(
+                steps,
+                Vec::from_iter(expected.iter().map(|it| format!("set target-role={it}"))),
+                "{resource}"
+            );
+        }
     }
 }

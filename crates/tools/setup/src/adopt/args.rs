@@ -50,7 +50,7 @@ impl AdoptArgs {
                     "{} has sitegate {release}, which cannot undo a failure; nothing was changed",
                     host.member
                 );
-                return Err(Failure::new(Exit::Refused, text).hint("upgrade all members to 0.5.0 first"));
+                return Err(Failure::new(Exit::Refused, text).hint("upgrade all members first"));
             }
         }
         Ok(())

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::fenced_file::LevelKeys;
 
-/// The version of these messages. Those of 0.4.0 have none, and are refused.
-pub(crate) const VERSION: u32 = 2;
+/// The version of these messages. A host refuses any other.
+pub(crate) const VERSION: u32 = 3;
 
 /// The stage that a site is asked to carry out.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +53,8 @@ pub(crate) enum LiveStep {
     Gate,
     /// Once the plan is withheld: keep a shielded service running, and keep any other from starting.
     Ungate,
+    /// Change nothing, and fail if `Ungate` would start a service that is not shielded.
+    TryUngate,
 }
 
 /// The input of `sitegate on-host prepare`.
@@ -309,13 +311,13 @@ mod tests {
 
     use super::*;
 
-    /// Every field that 0.5.0 needs must be understood, and be sent in the same way.
+    /// A field that changes needs a new [`VERSION`].
     fn assert_unchanged<T: Serialize + for<'de> Deserialize<'de>>(released: &Value) {
         assert_eq!(json!(serde_json::from_value::<T>(released.clone()).unwrap()), *released);
     }
 
     #[test]
-    fn golden_messages_of_0_5_0() {
+    fn golden_messages() {
         let data = json!({"product": "Mariadb", "directory": "/db", "contents": "Retired", "version": "11.4", "identity": "1", "follows": null});
         let facts = json!({
             "source_addresses": ["10.0.0.1"], "host_keys": ["ssh-ed25519 AAAA"], "ssh_ports": [22],
@@ -352,6 +354,6 @@ mod tests {
             "facts": facts, "present": {}, "offered": {"a": "b"}, "steps": ["a"], "keys": {"db": {"port": "1"}}, "needs": ["b"],
             "notes": ["c"], "kept": ["db"], "locations": {"db": {"directory": "/db", "is_new": false, "version": "17"}},
         }));
-        assert_eq!(VERSION, 2);
+        assert_eq!(VERSION, 3);
     }
 }

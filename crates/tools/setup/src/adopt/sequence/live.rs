@@ -22,11 +22,11 @@ impl<R: Remote> Preparation<'_, R> {
         self.request.live = live.into_iter().collect();
     }
 
-    /// Gives a live service back to `heir`, where it runs on. Afterwards all its plans are withheld.
+    /// Checks that a live service can go back to `heir`. It changes nothing.
     ///
     /// # Errors
-    /// A host is missing, or a step fails. The service keeps running.
-    pub fn hand_back_live(&mut self, ticket: &str, heir: &str, dry_run: bool) -> Done {
+    /// A host is missing, or the service would run at another site too.
+    pub fn plan_hand_back(&mut self, ticket: &str, heir: &str) -> Done {
         let tickets = Names::from([ticket.to_owned()]);
         self.set_live([(ticket.to_owned(), None)]);
         self.scope = Some(tickets.clone());
@@ -37,9 +37,18 @@ impl<R: Remote> Preparation<'_, R> {
         if let Some(obstacle) = self.unreached_hosts().into_iter().chain(rival).next() {
             return Err(Failure::new(Exit::Refused, format!("{obstacle}; nothing was changed")));
         }
-        if dry_run {
-            return Ok(());
-        }
+        self.on_hosts(|site, is_first| site != heir && is_first, Stage::Live(LiveStep::TryUngate), &tickets)
+            .map_err(|failure| {
+                Failure::new(Exit::Refused, format!("nothing was changed: {}", failure.text()))
+            })
+    }
+
+    /// Gives the service back after [`plan_hand_back`](Self::plan_hand_back). It runs on, and all its plans are withheld.
+    ///
+    /// # Errors
+    /// A step fails. The service keeps running.
+    pub fn hand_back_live(&mut self, heir: &str) -> Done {
+        let tickets = Names::from_iter(self.request.live.keys().cloned());
         self.shield(heir, &tickets)?;
         self.on_hosts(|site, is_first| site != heir && is_first, Stage::Live(LiveStep::Ungate), &tickets)?;
         self.release(heir, &tickets)

@@ -174,7 +174,8 @@ fn run(world: &RefCell<World>, adopts: bool) -> Result<(), bool> {
     let nodes = [(PARIS, 0), (PARIS, 1), (LYON, 0), (LYON, 1)].map(|it| Node(world, it, names[it.0].clone()));
     let mut preparation = Preparation::new(&nodes, &[(&names[0], &[]), (&names[1], &[])], |_| None).unwrap();
     if !adopts {
-        return preparation.hand_back_live(TICKET, SITES[PARIS], false).map_err(|_| false);
+        let planned = preparation.plan_hand_back(TICKET, SITES[PARIS]);
+        return planned.and_then(|()| preparation.hand_back_live(SITES[PARIS])).map_err(|_| false);
     }
     preparation.set_live([(TICKET.to_owned(), Some("mydb".to_owned()))]);
     let group = Group { tickets: vec![TICKET.to_owned()], site: None };

@@ -46,12 +46,13 @@ impl Adoptable for Pacemaker {
         in_force: bool,
     ) -> io::Result<BTreeMap<String, String>> {
         let Some(subject) = subject(fenced, name) else { return Ok(BTreeMap::new()) };
-        let is_first = !in_force && step != LiveStep::Ungate;
+        let is_first = !in_force && matches!(step, LiveStep::Shield | LiveStep::Gate);
         let attributes = if is_first { adoption::attributes(&subject.ticket)? } else { BTreeMap::new() };
         match step {
             LiveStep::Shield => adoption::shield(&subject.ticket, in_force),
             LiveStep::Gate => adoption::gate(&subject, in_force),
             LiveStep::Ungate => adoption::ungate(&subject.ticket),
+            LiveStep::TryUngate => adoption::try_ungate(&subject.ticket),
         }
         .map(|()| attributes)
     }
