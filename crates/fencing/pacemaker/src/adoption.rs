@@ -21,6 +21,7 @@ use store::Store;
 
 use crate::check::of_cluster;
 use crate::gates::GatedState;
+use crate::view::Resource;
 
 /// How long the nodes may take to report that they keep the deadlines.
 const READY_WITHIN: Duration = Duration::from_secs(60);
@@ -166,6 +167,24 @@ pub fn gate(subject: &Subject, in_force: bool) -> io::Result<()> {
             _ => std::thread::sleep(POLL_EVERY),
         }
     }
+}
+
+/// Tests that the cluster runs all that it would run without sitegate.
+///
+/// # Errors
+/// The constraints keep a resource from running, or Pacemaker does not answer.
+pub fn prove(ticket: &str) -> io::Result<()> {
+    let copy = Store::live().copy()?;
+    let gated = copy.simulate()?;
+    copy.apply(&copy.read(|reading| Ok(edits::shield(reading, ticket, true)))?)?;
+    copy.apply(&copy.read(|reading| edits::ungate(reading, ticket))?)?;
+    let free = copy.simulate()?;
+    let is_lost = |id: &str, state| free.any(id, state) && !gated.any(id, state);
+    let lost =
+        free.instances.keys().find(|id| is_lost(id, |it| it.active) || is_lost(id, Resource::is_promoted));
+    lost.map_or(Ok(()), |id| {
+        Err(io::Error::other(format!("{id} cannot run under the ticket {ticket}; see `crm_mon -1r`")))
+    })
 }
 
 /// Removes what [`gate`] has added. Shielded resources keep running, and others cannot start.

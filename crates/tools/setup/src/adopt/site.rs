@@ -8,6 +8,7 @@ use super::take_over::{refuse_unfinished, stop_and_gate};
 use super::undo::{Others, left_by_interrupted_run, undo};
 use crate::changes::message::{Reply, Request, Stage};
 use crate::changes::record::Entry;
+use crate::workload::adoptable::Expected;
 
 pub(super) async fn carry_out(machine: &impl Machine, request: &Request) -> Done<Reply> {
     if matches!(request.stage, Stage::Commit | Stage::Undo) {
@@ -38,6 +39,10 @@ pub(super) async fn carry_out(machine: &impl Machine, request: &Request) -> Done
         }
         Stage::Follow => stop_and_gate(machine, request).await?,
         Stage::Grant => machine.grant(&tickets).await?,
+        Stage::Prove => {
+            machine.grant(&tickets).await?;
+            machine.prove(&tickets, &[], Expected::Serving)?;
+        }
         Stage::Live(step) => machine.live_step(step, request).await?,
         Stage::Withhold => machine.withdraw(&(&tickets & &machine.in_force()), true).await?,
         Stage::Withdraw => {

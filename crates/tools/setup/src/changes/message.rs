@@ -34,6 +34,8 @@ pub(crate) enum Stage {
     Follow,
     /// Grant tickets that are set up already to this site.
     Grant,
+    /// At the source of live services that are gated: the test that ends every adoption.
+    Prove,
     /// Undo the changes of this attempt.
     Undo,
     /// A step for [live](Request::live) services.

@@ -38,7 +38,7 @@ pub(crate) enum Expected {
 /// A workload that sitegate can take over, and hand back.
 ///
 /// A method is called for every ticket, and does nothing unless the ticket uses this workload. Every method can be
-/// repeated after an interruption.
+/// repeated after an interruption. Those that stop, fence or prove have no default, because their success is relied on.
 pub(crate) trait Adoptable: Sync {
     /// The back ends that it covers.
     fn drivers(&self) -> &'static [&'static str] {
@@ -140,14 +140,10 @@ pub(crate) trait Adoptable: Sync {
     fn tend(&self, _fenced: &FenceConfig) {}
 
     /// Stops a service that is handed back, and keeps the units that its plan does not name from starting it.
-    fn stop(&self, _service: &Service<'_>) -> io::Result<()> {
-        Ok(())
-    }
+    fn stop(&self, service: &Service<'_>) -> io::Result<()>;
 
     /// Runs the level of the service's plan, and fails without its proof.
-    fn fence(&self, _fenced: &FenceConfig) -> io::Result<()> {
-        Ok(())
-    }
+    fn fence(&self, fenced: &FenceConfig) -> io::Result<()>;
 
     // A live service.
 
@@ -171,7 +167,5 @@ pub(crate) trait Adoptable: Sync {
     // The end of every command.
 
     /// Starts what has no ticket and was stopped with the service, and fails unless all that is `expected` works.
-    fn prove(&self, _service: &Service<'_>, _expected: Expected) -> io::Result<()> {
-        Ok(())
-    }
+    fn prove(&self, service: &Service<'_>, expected: Expected) -> io::Result<()>;
 }

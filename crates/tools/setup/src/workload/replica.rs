@@ -10,7 +10,7 @@ use sitegate_backend::drivers::replica::{BuiltIn, Options, PROGRAM};
 use sitegate_host::diagnostic::Period;
 use sitegate_replica::recipe::{Server, levels};
 
-use super::adoptable::{Adoptable, LastLease, Service};
+use super::adoptable::{Adoptable, Expected, LastLease, Service};
 use super::kind::{Gate, Kind, kill_within, quoted};
 use crate::changes::change::Change;
 use crate::changes::errors::Errors;
@@ -75,9 +75,27 @@ impl Adoptable for Recipes {
         try_each(service.fenced, async |server| server.hand_back(lease.is_some()).await)
     }
 
-    fn fence(&self, fenced: &FenceConfig) -> io::Result<()> {
-        try_each(fenced, async |server| server.kill(KILL_WITHIN).await)
+    /// Only the level ends the server of a user's own recipe.
+    fn stop(&self, _service: &Service<'_>) -> io::Result<()> {
+        Ok(())
     }
+
+    fn fence(&self, fenced: &FenceConfig) -> io::Result<()> {
+        fence(fenced, |recipe| BuiltIn::named(recipe).is_none())
+    }
+
+    /// A user's own recipe has no verb that tries a write. Its `status` hook is part of every grant's test.
+    fn prove(&self, _service: &Service<'_>, _expected: Expected) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Runs the levels of `fenced`, if one has a recipe that is `selected`.
+pub(super) fn fence(fenced: &FenceConfig, selected: impl Fn(&str) -> bool) -> io::Result<()> {
+    if !levels(fenced).values().any(|(_, options)| selected(&options.recipe)) {
+        return Ok(());
+    }
+    try_each(fenced, async |server| server.kill(KILL_WITHIN).await)
 }
 
 /// The levels of `fenced` with this `recipe`, each by its directory.

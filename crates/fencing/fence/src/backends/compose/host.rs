@@ -138,11 +138,19 @@ pub fn stop(config: &Config) -> io::Result<()> {
     if !always.is_empty() {
         docker().run(&["update", "--restart=unless-stopped"], always)?;
     }
-    files(config).into_iter().map(Project::at).try_for_each(|project| {
+    for project in files(config).into_iter().map(Project::at) {
         // The fence covers a stop that fails.
         let _ = verbs::stop(Docker::within(START_WITHIN), &project);
-        verbs::fence(docker(), &project).map(drop)
-    })
+    }
+    fence(config)
+}
+
+/// Runs the level of the projects of `config`.
+///
+/// # Errors
+/// A container may still run.
+pub fn fence(config: &Config) -> io::Result<()> {
+    files(config).into_iter().try_for_each(|file| verbs::fence(docker(), &Project::at(file)).map(drop))
 }
 
 /// How the containers that a start would create differ from those that exist.

@@ -111,9 +111,9 @@ impl<R: Remote> Preparation<'_, R> {
         Ok(())
     }
 
-    /// Grants the tickets, and ties the services to them.
+    /// Grants the tickets, ties the services to them, and tests the result.
     pub(super) fn finish_live(&mut self) -> Done {
-        for stage in [Stage::Grant, Stage::Live(LiveStep::Gate)] {
+        for stage in [Stage::Grant, Stage::Live(LiveStep::Gate), Stage::Prove] {
             self.begun.clone().iter().try_for_each(|(site, tickets)| self.on_first(site, stage, tickets))?;
         }
         for (site, tickets) in std::mem::take(&mut self.begun) {

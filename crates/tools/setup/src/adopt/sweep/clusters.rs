@@ -43,6 +43,8 @@ enum Fault {
 struct World {
     clusters: [Cluster; 2],
     holder: Option<usize>,
+    /// Whether the service has been tested under its ticket.
+    is_proven: bool,
     steps: u32,
     fault: Option<(u32, Fault)>,
     violation: Option<&'static str>,
@@ -59,7 +61,14 @@ impl World {
             in_force: [false; 2],
         };
         let paris = Cluster { is_granted_by_hand: is_own, is_enabled: true, ..lyon };
-        Self { clusters: [paris, lyon], holder: None, steps: 0, fault: None, violation: None }
+        Self {
+            clusters: [paris, lyon],
+            holder: None,
+            is_proven: false,
+            steps: 0,
+            fault: None,
+            violation: None,
+        }
     }
 
     /// Whether the service runs whoever holds the lease.
@@ -105,6 +114,8 @@ impl World {
             Stage::Follow => it.in_force[node] = true,
             Stage::Grant if it.in_force == [true; 2] => self.holder = self.holder.or(Some(site)),
             Stage::Grant => return Err(failure("a node does not keep the deadline")),
+            Stage::Prove if it.is_shielded || !holds => return Err(failure("the test proves nothing")),
+            Stage::Prove => self.is_proven = true,
             Stage::Withhold if holds => return Err(failure("the plan is in use")),
             Stage::Withhold | Stage::Withdraw => {
                 it.in_force[node] = false;
@@ -202,6 +213,10 @@ fn play(constraint: Constraint, commands: &[(bool, Option<(u32, Fault)>)]) -> u3
             Ok(()) => now.clusters == untouched,
             Err(is_undone) => fault.is_some() && (!is_undone || [before, untouched].contains(&now.clusters)),
         };
+        assert!(
+            now.is_proven || !adopts || result.is_err() || commands.len() > 1,
+            "the adoption has no test"
+        );
         assert!(is_right, "{result:?} for {now:?}: {constraint:?}, {commands:?}");
     }
     world.borrow().steps

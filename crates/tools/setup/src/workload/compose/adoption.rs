@@ -45,9 +45,12 @@ impl Adoptable for Compose {
         if lease.is_some() { host::start(service.fenced) } else { Ok(()) }
     }
 
-    /// This runs the level too.
     fn stop(&self, service: &Service<'_>) -> io::Result<()> {
         host::stop(service.fenced)
+    }
+
+    fn fence(&self, fenced: &FenceConfig) -> io::Result<()> {
+        host::fence(fenced)
     }
 
     fn prove(&self, service: &Service<'_>, expected: Expected) -> io::Result<()> {

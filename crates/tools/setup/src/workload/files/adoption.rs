@@ -12,8 +12,8 @@ use crate::changes::message::{Contents, Data};
 use crate::changes::plan::Plan;
 use crate::changes::programs::require;
 use crate::changes::ssh_access::{self, Access, Key};
-use crate::workload::adoptable::Adoptable;
-use crate::workload::replica::levels_of;
+use crate::workload::adoptable::{Adoptable, Expected, Service};
+use crate::workload::replica::{self, levels_of};
 
 const ACCESS: Access = Access {
     key: Key::OfDirectory { fallback: Some("/etc/sitegate/files.key") },
@@ -56,6 +56,28 @@ impl Adoptable for Files {
     fn remove_settings(&self, fenced: &FenceConfig) -> io::Result<()> {
         levels_of(fenced, FILES).into_iter().try_for_each(|(directory, _)| ACCESS.revoke(directory))
     }
+
+    /// No server runs.
+    fn stop(&self, _service: &Service<'_>) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn fence(&self, fenced: &FenceConfig) -> io::Result<()> {
+        replica::fence(fenced, |recipe| recipe == FILES)
+    }
+
+    fn prove(&self, service: &Service<'_>, expected: Expected) -> io::Result<()> {
+        let mut levels =
+            levels_of(service.fenced, FILES).into_iter().filter(|_| expected == Expected::Serving);
+        levels.try_for_each(|(directory, _)| try_write(directory))
+    }
+}
+
+/// Creates a file that has no name.
+pub(crate) fn try_write(directory: &Path) -> io::Result<()> {
+    tempfile::tempfile_in(directory)
+        .map(drop)
+        .map_err(|error| io::Error::other(format!("{} takes no write: {error}", directory.display())))
 }
 
 pub(crate) fn contents(directory: &Path) -> io::Result<Contents> {

@@ -15,7 +15,7 @@ use crate::changes::leftovers::remove_with_certificates;
 use crate::changes::plan::Plan;
 use crate::systemctl::{start_unit, systemctl};
 use crate::workload::adoptable::{Adoptable, Expected, LastLease, Service};
-use crate::workload::replica::levels_of;
+use crate::workload::replica::{self, levels_of};
 use crate::workload::unit::own;
 
 /// The first statement is logged as a commit is, and changes nothing. Root may run it on a server that is read-only.
@@ -81,6 +81,10 @@ impl Adoptable for Mariadb {
 
     fn stop(&self, service: &Service<'_>) -> io::Result<()> {
         units(service.fenced).try_for_each(own::shut_off)
+    }
+
+    fn fence(&self, fenced: &FenceConfig) -> io::Result<()> {
+        replica::fence(fenced, |recipe| recipe == MARIADB)
     }
 
     /// An undo has restarted the unit, and the record does not tell whether the server took writes before.

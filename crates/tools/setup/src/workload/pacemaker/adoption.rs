@@ -8,7 +8,7 @@ use sitegate_pacemaker::adoption::{self, Subject};
 
 use crate::changes::message::{Live, LiveStep, Stage};
 use crate::changes::plan::Plan;
-use crate::workload::adoptable::Adoptable;
+use crate::workload::adoptable::{Adoptable, Expected, Service};
 
 pub(crate) struct Pacemaker;
 
@@ -32,6 +32,21 @@ impl Adoptable for Pacemaker {
         found.warnings.iter().for_each(|warning| plan.note(format!("at {}, {warning}", request.site)));
         found.obstacles.iter().for_each(|obstacle| plan.obstacle(obstacle));
         Ok(())
+    }
+
+    fn stop(&self, service: &Service<'_>) -> io::Result<()> {
+        self.fence(service.fenced)
+    }
+
+    fn fence(&self, fenced: &FenceConfig) -> io::Result<()> {
+        subject(fenced, None).map_or(Ok(()), |Subject { ticket, .. }| {
+            Err(io::Error::other(format!("only a lease can stop the resources of {ticket}")))
+        })
+    }
+
+    fn prove(&self, service: &Service<'_>, expected: Expected) -> io::Result<()> {
+        let gated = subject(service.fenced, None).filter(|_| expected == Expected::Serving);
+        gated.map_or(Ok(()), |subject| adoption::prove(&subject.ticket))
     }
 
     fn is_live(&self, fenced: &FenceConfig) -> bool {

@@ -12,8 +12,8 @@ use sitegate_replica::recipe::{Server, levels};
 use crate::changes::message::{Contents, Data};
 use crate::changes::plan::Plan;
 use crate::changes::ssh_access::{self, Access, Key};
-use crate::workload::adoptable::Adoptable;
-use crate::workload::files::adoption::contents;
+use crate::workload::adoptable::{Adoptable, Expected, Service};
+use crate::workload::files::adoption::{contents, try_write};
 use crate::workload::replica::{self, levels_of};
 
 const ACCESS: Access =
@@ -56,5 +56,20 @@ impl Adoptable for Snapshots {
 
     fn remove_settings(&self, fenced: &FenceConfig) -> io::Result<()> {
         levels_of(fenced, SNAPSHOTS).into_iter().try_for_each(|(directory, _)| ACCESS.revoke(directory))
+    }
+
+    /// No server runs.
+    fn stop(&self, _service: &Service<'_>) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn fence(&self, fenced: &FenceConfig) -> io::Result<()> {
+        replica::fence(fenced, |recipe| recipe == SNAPSHOTS)
+    }
+
+    fn prove(&self, service: &Service<'_>, expected: Expected) -> io::Result<()> {
+        let mut levels =
+            levels_of(service.fenced, SNAPSHOTS).into_iter().filter(|_| expected == Expected::Serving);
+        levels.try_for_each(|(directory, _)| try_write(&directory.join(SUBVOLUME)))
     }
 }
