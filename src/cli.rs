@@ -82,7 +82,14 @@ async fn begin(command: &Command) -> Result<ExitCode, Failure> {
         Command::Run(args) => run::run(args).await,
         Command::Holds(args) => holds::run(args),
         Command::Health(args) => Ok(health::run(args).await),
-        command => carry_out(command).await.map(|()| Exit::Done.into()),
+        command => {
+            let logins = sitegate_setup::ssh::args::Logins::read();
+            let result = carry_out(command).await;
+            if result.as_ref().is_err_and(|failure| matches!(failure.exit, Exit::Refused | Exit::Usage)) {
+                logins.write();
+            }
+            result.map(|()| Exit::Done.into())
+        }
     }
 }
 

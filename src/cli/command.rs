@@ -170,8 +170,10 @@ impl NewHost {
 impl Change {
     /// Like [`give`].
     pub(crate) async fn give(self, args: &WaitArgs) -> Result<(), Failure> {
-        // Refreshes first, so that a directory from an earlier release learns that its file is unedited.
-        refresh(&args.place).await;
+        // Only before the change can a directory without a copy of the text in force learn that its file is unedited.
+        if args.place.own_setup_directory().is_some_and(|it| it.is_edited().is_none()) {
+            refresh(&args.place).await;
+        }
         let outcome = self.obtain(args).await.map_err(too_old)?;
         refresh(&args.place).await;
         args.print(&outcome.text)

@@ -19,6 +19,7 @@ pub(crate) use sitegate_setup::rollout::follow::{Edits, record};
 use sitegate_setup::rollout::probe::{self, Peer};
 use sitegate_setup::rollout::survey::Survey;
 use sitegate_setup::ssh::{Host, Reached};
+use sitegate_setup::tentative::Tentative;
 use sitegate_setup::workstation::setup_directory;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
@@ -149,10 +150,13 @@ impl HostArgs {
             // Nothing is stopped for a change that would be refused.
             Change::Members(MembersRequest { dry_run: true, ..request.clone() }).rehearse(wait).await?;
         }
+        let tentative = Tentative::default();
         let hosts =
             match directory.as_ref().filter(|it| wait.place.ssh.is_on() && !it.is_cluster(&self.member.name))
             {
-                Some(directory) => self.check_host(directory, request.role.as_ref(), &wait.place).await?,
+                Some(directory) => {
+                    self.check_host(directory, &tentative, request.role.as_ref(), &wait.place).await?
+                }
                 None => Vec::new(),
             };
         let change = Change::Members(request);
@@ -164,7 +168,10 @@ impl HostArgs {
         let bundle = async {
             match (is_recorded.recv().await, &directory) {
                 (None, _) => {}
-                (Some(()), Some(directory)) => self.deliver(directory, &hosts, &wait.place).await?,
+                (Some(()), Some(directory)) => {
+                    tentative.keep();
+                    self.deliver(directory, &hosts, &wait.place).await?;
+                }
                 (Some(()), None) => errln!(
                     "hint: for a bundle that `sitegate join` installs, repeat this command in the directory from `sitegate create`"
                 ),
@@ -206,6 +213,7 @@ impl HostArgs {
     async fn check_host(
         &self,
         directory: &SetupDirectory,
+        tentative: &Tentative,
         role: Option<&sitegate_api::Role>,
         place: &PlaceArgs,
     ) -> Result<Vec<Host>, Failure> {
@@ -213,10 +221,11 @@ impl HostArgs {
         let config = client_of(place.resolve()?).config(None).await.map_err(too_old)?;
         let text = with_member(&config.text, name, role, &self.address).filter(|_| !self.member.dry_run);
         let source = text.map(|text| Source::new(directory.formation_file(), text));
-        let mut others = Survey::take(&place.ssh, directory, |other| other != name)?;
+        let mut others =
+            tentative.change(directory, || Survey::take(&place.ssh, directory, |other| other != name))?;
         if !self.member.dry_run {
-            others.follow(directory, Edits::Merge);
-            directory.ensure_key(name)?;
+            tentative.change(directory, || others.follow(directory, Edits::Merge));
+            tentative.change(directory, || directory.ensure_key(name))?;
         }
         others.reached.tolerate("going on without it");
         let mut new = Reached::default();
@@ -230,27 +239,30 @@ impl HostArgs {
         new.failures.append(&mut others.reached.failures);
         // A wrong address should not get into the certificate.
         let Some(source) = source.filter(|_| new.failures.is_empty()) else {
-            return self.prepare(directory, new.ready()?, &others, role);
+            return self.prepare(directory, tentative, new.ready()?, &others, role);
         };
         let purpose = if self.preparation.prepare { Purpose::Unprepared } else { Purpose::Join };
         new.on_each(|host| {
-            let bundle = directory.render_bundles(&source, std::slice::from_ref(name))?.remove(0);
+            let render = || directory.render_bundles(&source, std::slice::from_ref(name));
+            let bundle = tentative.change(directory, render)?.remove(0);
             if bundle.is_doubtful {
+                tentative.keep();
                 let files = directory.host(name)?;
                 return Err(Failure::new(
                     Exit::Refused,
-                    format!("the files in {} need the corrections above", files.display()),
+                    format!("the files drafted in {} need the corrections above", files.display()),
                 ));
             }
             host.try_bundle(&bundle.bytes, purpose).map(drop)
         });
-        self.prepare(directory, new.ready()?, &others, role)
+        self.prepare(directory, tentative, new.ready()?, &others, role)
     }
 
     /// With `--prepare`, prepares a new site's `hosts`, and makes the other sites admit them. Returns `hosts`.
     fn prepare(
         &self,
         directory: &SetupDirectory,
+        tentative: &Tentative,
         hosts: Vec<Host>,
         others: &Survey,
         role: Option<&sitegate_api::Role>,
@@ -279,6 +291,7 @@ impl HostArgs {
             AdoptArgs::refuse_old_releases(all)?;
             preparation.plan(&[], &AdoptArgs::default(), self.member.dry_run)?;
             if !self.member.dry_run {
+                tentative.keep();
                 preparation.for_new_member(directory)?;
             }
         }

@@ -74,6 +74,9 @@ class Clusters(Sites, Bare):
     def configuration(self) -> list[str]:
         return [self.nodes(site)[0].sh("cibadmin --query --scope configuration") for site in ("paris", "lyon")]
 
+    def files_at_desk(self) -> str:
+        return self.desk.sh(f"find {DESK} /root -type f -exec sha256sum {{}} + | sort")
+
     @contextmanager
     def without_gap(self, **holders: str) -> Iterator[None]:
         """The same process writes for each ticket at its holder, from before the block until after it."""

@@ -28,11 +28,12 @@ MOMENTS = [
 
 
 def create(lab: Clusters) -> None:
-    before = lab.configuration()
+    before, files = lab.configuration(), lab.files_at_desk()
     with lab.without_gap(**AT_PARIS):
         lab.do("$", CREATE.replace("mydb", "mydbb"), 1, "the cluster has no resource mydbb")
-        lab.do("$", f"{CREATE} --dry-run", says="lyon: would enable mydb")
         lab.do("$", f"{CREATE} --data-from lyon", 1, "run at paris")
+        expect(lab.files_at_desk() == files, "a refused command changes no file of the workstation")
+        lab.do("$", f"{CREATE} --dry-run", says="lyon: would enable mydb")
         expect(lab.configuration() == before, "the CIBs are as they were")
         lab.follow(PACEMAKER, "sitegate create")
         lab.do("$", CREATE, says="Nothing was changed")
@@ -57,9 +58,10 @@ def members(lab: Clusters) -> None:
         member = dummy("web", '<meta_attributes id-ref="shared"/>')
         lyon.run("cibadmin", "--create", "--scope", "resources", "--xml-text", dummy("other", shared))
         lyon.run("cibadmin", "--modify", "--scope", "resources", "--xml-text", f'<group id="shop">{member}</group>')
-        adopted = lab.configuration()
+        lyon.sh("echo '# edited here' >>/etc/sitegate/member.toml")
+        adopted = lab.configuration(), lab.files_at_desk()
         lab.do("$", hand_back, 1, "web would start here")
-        expect(lab.configuration() == adopted, "a refused hand-back changes no CIB")
+        expect((lab.configuration(), lab.files_at_desk()) == adopted, "a refused hand-back changes nothing")
         lab.expect_healthy()
         lyon.sh("""for id in web other; do cibadmin --delete --xpath "//primitive[@id='$id']"; done""")
         lab.do("$", hand_back, says="runs at paris without sitegate")

@@ -16,6 +16,7 @@ use sitegate_setup::risk::Risk;
 use sitegate_setup::rollout::follow::{follow_host, record};
 use sitegate_setup::rollout::installed::Installed;
 use sitegate_setup::ssh::{Host, Reached};
+use sitegate_setup::tentative::Tentative;
 use sitegate_setup::ticket::edit::SiteEdit;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
@@ -28,6 +29,8 @@ pub(super) struct Sites<'a> {
     /// The configuration of this host, if it is a site.
     here: Option<PathBuf>,
     setup: Option<SetupDirectory>,
+    /// The hosts' edits in `setup`. They are final once the command edits a site.
+    merged: Tentative,
     reached: Reached,
     /// The hosts that have passed [`check`](Self::check).
     pub(super) hosts: Vec<Host>,
@@ -57,13 +60,14 @@ impl<'a> Sites<'a> {
         for site in formation.sites().filter(is_host) {
             reached.reach(&place.ssh, &site.name, &site.addresses)?;
         }
-        for host in reached.hosts.iter().filter(|_| !dry_run) {
+        let merged = Tentative::default();
+        if let Some(setup) = setup.as_ref().filter(|_| !dry_run) {
+            let follow =
+                || Vec::from_iter(reached.hosts.iter().filter_map(|host| follow_host(setup, host).err()));
             // The host's files are edited in place, so a conflict with the directory's does not matter yet.
-            if let Some(Err(failure)) = setup.as_ref().map(|setup| follow_host(setup, host)) {
-                errln!("warning: {}", failure.text());
-            }
+            merged.change(setup, follow).iter().for_each(|failure| errln!("warning: {}", failure.text()));
         }
-        Ok(Self { formation, here, setup, reached, hosts: Vec::new(), risks: Vec::new() })
+        Ok(Self { formation, here, setup, merged, reached, hosts: Vec::new(), risks: Vec::new() })
     }
 
     /// Turns the failed logins at the `dispensable` sites into warnings that end with the `consequence`.
@@ -143,6 +147,7 @@ impl<'a> Sites<'a> {
         if edit.withholds {
             return Ok(());
         }
+        self.merged.keep();
         self.edit_locally(edit, false).await?;
         self.record();
         Ok(())

@@ -28,6 +28,7 @@ pub mod roll;
 pub mod rollout;
 pub mod ssh;
 mod systemctl;
+pub mod tentative;
 pub mod ticket;
 pub mod workload;
 pub mod workstation;

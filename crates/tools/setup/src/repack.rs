@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::{Value, json};
-use sitegate_config::MemberName;
+use sitegate_config::{Member, MemberName};
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
 
@@ -13,6 +13,7 @@ use crate::rollout::bundles::{Purpose, Rehearsal};
 use crate::rollout::follow::Edits;
 use crate::rollout::survey::Survey;
 use crate::ssh::args::SshArgs;
+use crate::tentative::Tentative;
 use sitegate_terminal::failure::Failure;
 use sitegate_terminal::output::{print, print_json};
 
@@ -38,8 +39,17 @@ pub struct BundleArgs {
 /// Writes the bundles, and with `--ssh` installs them on the hosts.
 pub fn run(args: &BundleArgs) -> Result<(), Failure> {
     let directory = SetupDirectory::new(&args.dir);
-    let survey = args.ssh.is_on().then(|| survey(args, &directory)).transpose()?;
-    let bundles = directory.write_bundles(&args.members)?;
+    let tentative = Tentative::default();
+    let survey =
+        args.ssh.is_on().then(|| tentative.change(&directory, || survey(args, &directory))).transpose()?;
+    // The files that are drafted for a new member stay, so that the user can correct them.
+    let is_new = |member: &Member| directory.host(&member.name).is_ok_and(|files| !files.exists());
+    let drafts = survey.as_ref().is_none_or(|it| it.members.iter().any(is_new));
+    let bundles = tentative.change(&directory, || directory.write_bundles(&args.members));
+    if drafts {
+        tentative.keep();
+    }
+    let bundles = bundles?;
     if directory.is_edited() == Some(true) {
         let file = directory.formation_file();
         errln!(
@@ -48,7 +58,9 @@ pub fn run(args: &BundleArgs) -> Result<(), Failure> {
         );
     }
     if let Some(survey) = survey {
-        Rehearsal::new(survey, &directory, Purpose::Overwrite)?.install(&directory)?;
+        let rehearsal = Rehearsal::new(survey, &directory, Purpose::Overwrite)?;
+        tentative.keep();
+        rehearsal.install(&directory)?;
     }
     if args.json {
         let changed = bundles.iter().any(|bundle| bundle.changed);

@@ -11,13 +11,13 @@ use sitegate_host::few::few;
 use crate::adopt::{AdoptArgs, Group, Left, Preparation, Undone};
 use crate::cluster::Subject;
 use crate::environment::is_workstation;
-use crate::join::{failed, undo::remove};
 use crate::pki::{SetupDirectory, Written};
 use crate::risk::RiskArgs;
 use crate::rollout::bundles::{Purpose, Rehearsal};
 use crate::rollout::survey::Survey;
 use crate::ssh::Host;
 use crate::ssh::args::SshArgs;
+use crate::tentative::Tentative;
 use crate::workstation;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
@@ -90,11 +90,13 @@ impl Deployment<'_> {
                 return Ok(Deployed { is_changed, ..Deployed::default() });
             }
         }
-        let (mut is_changed, bundles) = self.write(directory)?;
+        let tentative = Tentative::default();
+        let (mut is_changed, bundles) = tentative.change(directory, || self.write(directory))?;
+        let rehearse = || Rehearsal::new(Survey::of_listed(self.ssh, directory)?, directory, Purpose::Join);
+        let rehearsal = self.ssh.is_on().then(rehearse).transpose()?;
+        tentative.keep();
         self.remember();
-        if self.ssh.is_on() {
-            let rehearsal =
-                Rehearsal::new(Survey::of_listed(self.ssh, directory)?, directory, Purpose::Join)?;
+        if let Some(rehearsal) = rehearsal {
             is_changed |= rehearsal.is_changed;
             rehearsal.install(directory)?;
         }
@@ -130,24 +132,31 @@ impl Deployment<'_> {
         if self.dry_run {
             return Ok(deployed);
         }
-        let added = directory.lacking(formation.members.iter().map(|member| &member.name));
-        let (_, bundles) = self.write(directory)?;
+        let tentative = Tentative::default();
+        let (_, bundles) = tentative.change(directory, || self.write(directory))?;
         let Err(failure) = preparation
             .configure()
             .and_then(|()| self.predecessor.iter().try_for_each(|it| it.stop(hosts)))
             .and_then(|()| rehearsal.install(directory))
             .and_then(|()| preparation.take_over())
         else {
+            tentative.keep();
             self.remember();
             return Ok(Deployed { bundles, ..deployed });
         };
         let mut left = match preparation.undo() {
             Undone::All => Vec::new(),
-            partly @ Undone::Partly(_) => return Err(partly.explain(&failure)),
+            partly @ Undone::Partly(_) => {
+                tentative.keep();
+                return Err(partly.explain(&failure));
+            }
         };
         match rehearsal.uninstall() {
-            Ok(true) => added.iter().try_for_each(|path| remove(path)).map_err(failed)?,
-            stays => left.push(Left::Formation(stays.err())),
+            Ok(true) => {}
+            stays => {
+                tentative.keep();
+                left.push(Left::Formation(stays.err()));
+            }
         }
         left.extend(self.predecessor.and_then(|it| it.restart(hosts).err()).map(Left::Changes));
         Err(if left.is_empty() { Undone::All } else { Undone::Partly(left) }.explain(&failure))

@@ -52,7 +52,7 @@ pub fn run(directory: &Path, written: &[PathBuf]) -> Result<(), Failure> {
 }
 
 /// Removes a file or a tree, if it exists.
-pub(crate) fn remove(path: &Path) -> io::Result<()> {
+fn remove(path: &Path) -> io::Result<()> {
     match path.symlink_metadata() {
         Ok(found) if found.is_dir() => fs::remove_dir_all(path),
         Ok(_) => fs::remove_file(path),

@@ -107,15 +107,19 @@ impl SetupDirectory {
         self.0.join(format!("{member}.{}", if self.is_cluster(member) { "values.yaml" } else { "bundle" }))
     }
 
-    /// The entries that `create` would add to the directory for `members`.
-    pub(crate) fn lacking<'m>(&self, members: impl Iterator<Item = &'m MemberName>) -> Vec<PathBuf> {
-        let shared =
-            [FORMATION_FILE, IN_FORCE_FILE, SEEN_DIRECTORY, "hosts", "pki"].map(|name| self.0.join(name));
-        members
-            .map(|member| self.bundle_file(member))
-            .chain(shared)
-            .filter(|path| path.symlink_metadata().is_err())
-            .collect()
+    pub(crate) fn path(&self) -> &Path {
+        if self.0.is_empty() { Path::new(".") } else { &self.0 }
+    }
+
+    /// The entries that commands write. The user may keep anything else in the directory.
+    pub(crate) fn own_entries(&self) -> impl Iterator<Item = PathBuf> {
+        let is_own = |name: &str| {
+            let name = name.trim_suffix(".old");
+            [FORMATION_FILE, IN_FORCE_FILE, SEEN_DIRECTORY, "hosts", "pki"].contains(&name)
+                || [".bundle", ".values.yaml", ".patroni.tar.gz"].iter().any(|ending| name.ends_with(ending))
+        };
+        let entries = std::fs::read_dir(self.path()).into_iter().flatten().flatten();
+        entries.filter(move |it| is_own(&it.file_name().to_string_lossy())).map(|it| it.path())
     }
 
     /// The members and tickets of formation.toml.
@@ -213,7 +217,7 @@ impl SetupDirectory {
     }
 
     /// Whether formation.toml has changed since it was last seen in force.
-    pub(crate) fn is_edited(&self) -> Option<bool> {
+    pub fn is_edited(&self) -> Option<bool> {
         let text = |path: PathBuf| Source::read(&path).ok().map(|file| file.text().to_owned());
         Some(text(self.0.join(IN_FORCE_FILE))? != text(self.formation_file())?)
     }

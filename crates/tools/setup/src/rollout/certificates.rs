@@ -8,6 +8,7 @@ use crate::pki::{Authority, HELM_UPGRADE, PkiCommand, Rollout};
 use crate::rollout::bundles::{self, Purpose};
 use crate::rollout::follow::{Edits, record};
 use crate::rollout::survey::Survey;
+use crate::tentative::Tentative;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 use sitegate_terminal::output::Discarding;
@@ -39,7 +40,9 @@ fn follow_hosts(rollout: &Rollout<'_>, are_concerned: bool) -> Result<Survey, Fa
 }
 
 fn renew(command: &PkiCommand, rollout: &Rollout<'_>) -> Result<(), Failure> {
-    let hosts = follow_hosts(rollout, true)?.reached.ready()?;
+    let tentative = Tentative::default();
+    let hosts = tentative.change(&rollout.directory, || follow_hosts(rollout, true))?.reached.ready()?;
+    tentative.keep();
     run_here(command)?;
     hosts
         .iter()

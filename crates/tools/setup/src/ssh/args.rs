@@ -45,22 +45,40 @@ impl SshArgs {
 
     /// Lets later commands reach `destination` without the option.
     pub(super) fn remember(&self, destination: &str) {
-        let (Some(user), Some(directory)) = (&self.ssh, own_directory()) else { return };
-        let mut logins = remembered();
+        let Some(user) = &self.ssh else { return };
+        let Logins(mut logins) = Logins::read();
         if logins.insert(destination.to_owned(), user.clone()).as_ref() != Some(user) {
-            let text = toml::to_string(&logins).expect("a table of strings is valid");
-            // Remembering is only a convenience, and the user's configuration may be read-only.
-            let _ = fs::create_dir_all(&directory);
-            let _ = durable::write_with_mode(&directory.join(LOGINS_FILE), text.as_bytes(), PUBLIC_FILE);
+            Logins(logins).write();
         }
     }
 
     fn user(&self, destination: &str) -> Option<String> {
-        self.ssh.clone().or_else(|| remembered().remove(destination))
+        self.ssh.clone().or_else(|| Logins::read().0.remove(destination))
     }
 }
 
-fn remembered() -> BTreeMap<String, String> {
-    let text = own_directory().and_then(|directory| fs::read_to_string(directory.join(LOGINS_FILE)).ok());
-    text.and_then(|text| toml::from_str(&text).ok()).unwrap_or_default()
+/// The logins that have worked.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Logins(BTreeMap<String, String>);
+
+impl Logins {
+    /// The logins that this user has recorded.
+    #[must_use]
+    pub fn read() -> Self {
+        let text = own_directory().and_then(|directory| fs::read_to_string(directory.join(LOGINS_FILE)).ok());
+        Self(text.and_then(|text| toml::from_str(&text).ok()).unwrap_or_default())
+    }
+
+    /// Records these logins, and no others. That is only a convenience, and the user's configuration may be read-only.
+    pub fn write(&self) {
+        let Some(directory) = own_directory().filter(|_| *self != Self::read()) else { return };
+        let file = directory.join(LOGINS_FILE);
+        if self.0.is_empty() {
+            let _ = fs::remove_file(file).and_then(|()| fs::remove_dir(directory));
+        } else {
+            let text = toml::to_string(&self.0).expect("a table of strings is valid");
+            let _ = fs::create_dir_all(&directory);
+            let _ = durable::write_with_mode(&file, text.as_bytes(), PUBLIC_FILE);
+        }
+    }
 }
