@@ -128,7 +128,7 @@ pub(crate) async fn import_booth(args: &ImportArgs) -> Result<(), Failure> {
             choices,
             stop_within,
             directory: &directory,
-            ssh: &ssh,
+            ssh,
             dry_run,
         };
         print(&migration.run(show)?)?;

@@ -20,14 +20,14 @@ use crate::api::client::client_of;
 use sitegate_setup::adopt::{
     self as engine, AdoptArgs, Group, Left, Preparation, Removal, Undone, site_with_data,
 };
-use sitegate_setup::cluster::{self, Subject};
+use sitegate_setup::cluster::{self, Given, Subject};
 use sitegate_setup::environment::directory;
 use sitegate_setup::gate::tables::check_label;
 use sitegate_setup::gate::{BalancerArgs, PerTicket, TimingArgs, Workloads};
 use sitegate_setup::risk::RiskArgs;
 use sitegate_setup::ticket::draft::Base;
 use sitegate_setup::ticket::edit::{SiteEdit, without};
-use sitegate_setup::workload::{KINDS, Workload};
+use sitegate_setup::workload::{KINDS, Workload, is_live};
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 use sitegate_terminal::output::{print, print_json_line};
@@ -118,7 +118,7 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
     if adopts && !prepares {
         return Err(Failure::new(Exit::Usage, "--adopt does not apply to --kubernetes"));
     }
-    let (wait, old) = change.begin(adopts).await?;
+    let (mut wait, old) = change.begin(adopts).await?;
     let leader = workload.options.with.as_ref();
     let status = client_of(wait.place.resolve()?)
         .status(&StatusQuery::matching(&[leader.unwrap_or(name).to_string()]))
@@ -132,7 +132,11 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
     let live = workload.cluster_resource().filter(|_| adopts).map(str::to_owned);
     if live.is_some() {
         let subject = Subject { ticket: name.to_string(), resource: live.clone() };
-        cluster::fit_added(&wait.place.ssh, &old.formation, subject, workload, &mut timing)?;
+        let has_begun = is_live(&sites.any_fenced()?, name.as_str());
+        let kind = if has_begun { Given::Known } else { Given::Nodes };
+        let clusters = cluster::of_sites(&mut wait.place.ssh, &old.formation, kind, &[subject])?;
+        cluster::fit(std::slice::from_mut(workload), &mut timing, &clusters);
+        sites.leave_out(&wait.place.ssh.away);
     }
     let leader = workload.options.with.as_ref();
     let may_run_alone = releases::all_have(&status.members, (0, 2));
@@ -231,7 +235,7 @@ pub(super) async fn remove(
     RemoveTicketArgs { hand_back, change: args }: &RemoveTicketArgs,
 ) -> Result<(), Failure> {
     let name = &args.ticket;
-    let (wait, old) = args.begin(false).await?;
+    let (mut wait, old) = args.begin(false).await?;
     let is_listed = old.formation.tickets.contains_key(name);
     let text = without(&old.file, "ticket", name.as_str())?;
     Formation::parse_candidate(&Source::new(FORMATION_FILE, &*text))?;
@@ -252,7 +256,11 @@ pub(super) async fn remove(
             .hint(format!("stop it first, with `sitegate revoke {name}`; or keep its service running, with --hand-back --ssh")));
     }
     let mut sites = Sites::find(&old.formation, &wait.place, args.dry_run)?;
-    let is_live = heir.is_some() && sitegate_setup::workload::is_live(&sites.any_fenced()?, name.as_str());
+    let is_live = heir.is_some() && is_live(&sites.any_fenced()?, name.as_str());
+    if is_live {
+        cluster::of_sites(&mut wait.place.ssh, &old.formation, Given::Known, &[])?;
+        sites.leave_out(&wait.place.ssh.away);
+    }
     if let Some(heir) = heir.as_ref().filter(|_| !is_live) {
         errln!(
             "warning: a load balancer that checks /tickets/{name} sends no requests after the hand-back; point it directly at {heir} first"
@@ -281,14 +289,18 @@ pub(super) async fn remove(
     let unlisted = is_listed.then_some(&*text);
     let leaving = Leaving { args, wait: &wait, old: &old, unlisted, sites: &sites, edit: &edit };
     engine::remove(&leaving, heir.as_deref(), is_listed && !is_handed_back).await?;
+    if let Some((site, advice)) =
+        heir.as_ref().and_then(|it| Some((it, sites.away.advice(&format!(" with --hand-back={it}"))?)))
+    {
+        errln!("warning: {advice}");
+        return finish(&wait, &handed_back(name, site), is_changed, &[]);
+    }
     sites.edit_files(&edit).await?;
     sites.write_bundles(&text);
     let mut left = sites.plans(&wait.place, name.as_str()).await;
     left.retain(|(_, has)| *has == Some(true));
     let result = match (&left[..], is_changed) {
-        ([], true) if let Some(site) = heir => {
-            format!("{name} is removed, and its service runs at {site} without sitegate")
-        }
+        ([], true) if let Some(site) = heir => handed_back(name, &site),
         ([], true) => format!("{name} is removed"),
         ([], false) => format!("there is no ticket {name}; nothing was changed"),
         _ => format!(
@@ -297,6 +309,10 @@ pub(super) async fn remove(
         ),
     };
     finish(&wait, &result, is_changed, &left)
+}
+
+fn handed_back(name: &TicketName, site: &str) -> String {
+    format!("{name} is removed, and its service runs at {site} without sitegate")
 }
 
 /// The formation, as `ticket remove` changes it.
@@ -327,7 +343,9 @@ impl Removal for Leaving<'_> {
     }
 
     async fn edit_sites(&self, selected: impl Fn(&str) -> bool) -> Result<(), Failure> {
-        self.sites.edit_hosts(self.edit, selected)
+        // A repeated command needs the withheld plans, to finish with the nodes that are away.
+        let is_whole = self.sites.away.advice("").is_none();
+        self.sites.edit_hosts(self.edit, |site| is_whole && selected(site))
     }
 }
 

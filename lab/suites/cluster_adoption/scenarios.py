@@ -84,12 +84,16 @@ def undone(lab: Clusters) -> None:
     lab.expect_accepted()
 
 
+def begin(lab: Clusters, command: str, sign: str) -> None:
+    """Starts the command, and returns once the test `sign` passes."""
+    lab.desk.run("systemd-run", "--unit=command", "--collect", "--setenv=HOME=/root", "sh", "-c", f"cd {DESK}; {command}")
+    lab.hosts["paris2"].sh(f"for n in $(seq 3000); do {sign} >/dev/null 2>&1 && exit; sleep 0.02; done; exit 1", timeout=2 * PATIENCE_S)
+
+
 def interrupt(lab: Clusters, strike: Strike, moments: list[Moment]) -> None:
     """Injects the fault at each moment. A command is repeated to its end before the next one begins."""
-    node = lab.hosts["paris2"]
     for (command, sign), following in zip(moments, [*moments[1:], ("", "")], strict=True):
-        lab.desk.run("systemd-run", "--unit=command", "--collect", "--setenv=HOME=/root", "sh", "-c", f"cd {DESK}; {command}")
-        node.sh(f"for n in $(seq 3000); do {sign} >/dev/null 2>&1 && exit; sleep 0.02; done; exit 1", timeout=2 * PATIENCE_S)
+        begin(lab, command, sign)
         strike(lab)
         until("the command has ended", lambda: not lab.desk.is_active("command"), 3 * PATIENCE_S)
         if following[0] != command:
@@ -130,6 +134,33 @@ def killed(lab: Clusters) -> None:
 def power_cut(lab: Clusters) -> None:
     interrupt(lab, partial(cut, holders=AT_PARIS), MOMENTS)
     expect_finished(lab)
+
+
+def without_node(lab: Clusters, moment: Moment, command: str, says: str) -> None:
+    """The first node of paris dies at that moment. `command` runs while it is away, and again when it is back."""
+    node, (interrupted, sign) = lab.hosts["paris1"], moment
+    begin(lab, interrupted, sign)
+    node.end()
+    until("Pacemaker has fenced the node", lambda: node.name in lab.shot, PATIENCE_S)
+    until("the command has ended", lambda: not lab.desk.is_active("command"), 3 * PATIENCE_S)
+    with lab.without_gap(**AT_PARIS):
+        said = lab.do("$", command, says=says, within_s=SLOW_S)
+        expect("paris1 did not get this change" in said, f"the command names the node: {said}")
+        node.boot()
+        lab.shot.clear()
+        lab.expect_online()
+        lab.hold(lab.times.lease_s / 2)
+        lab.do("$", "sitegate health", 1)
+        lab.do("$", command, says=says, within_s=SLOW_S)
+
+
+def node_away(lab: Clusters) -> None:
+    without_node(lab, MOMENTS[1], CREATE, "SITEGATE ")
+    lab.expect_healthy()
+    before = lab.configuration()
+    without_node(lab, MOMENTS[2], "sitegate ticket remove books --hand-back=paris --ssh", "runs at paris without sitegate")
+    expect(lab.configuration() == before, f"the CIBs are as they were: {lab.configuration()}")
+    lab.expect_accepted()
 
 
 def set_members(lab: Clusters, has_spare: bool) -> None:
@@ -191,6 +222,7 @@ SCENARIOS: dict[str, Callable[[Clusters], None]] = {
     "undone": undone,
     "killed": killed,
     "power-cut": power_cut,
+    "node-away": node_away,
     "nodes": nodes,
     "year": administrators_year,
 }

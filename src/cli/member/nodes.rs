@@ -4,8 +4,8 @@ use sitegate_api::{ApplyRequest, ConfigText};
 use sitegate_config::{Address, FENCED_FILE, FORMATION_FILE, Formation, MemberName};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::errln;
-use sitegate_setup::cluster::Cluster;
 use sitegate_setup::cluster::nodes::with_addresses;
+use sitegate_setup::cluster::{Cluster, Given};
 use sitegate_setup::rollout::bundles::{self, Purpose};
 use sitegate_setup::rollout::follow::{follow_host, record};
 use sitegate_setup::rollout::installed::Installed;
@@ -41,7 +41,7 @@ impl Change<'_> {
             .find(|it| it.name == *site)
             .ok_or_else(|| refused(&format!("there is no site {site}")))?;
         let given = self.addresses(&member.addresses)?;
-        let cluster = Cluster::find(ssh, site, &given, false, &[])?;
+        let cluster = Cluster::find(&mut ssh.clone(), site, &given, Given::Nodes, &[])?;
         if let Some(unnamed) = cluster.addresses.get(given.len()) {
             let failure = refused(&format!("the cluster of {site} also has the node at {}", unnamed.host));
             return Err(failure

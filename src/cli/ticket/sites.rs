@@ -15,6 +15,7 @@ use sitegate_setup::pki::{HELM_UPGRADE, SetupDirectory};
 use sitegate_setup::risk::Risk;
 use sitegate_setup::rollout::follow::{follow_host, record};
 use sitegate_setup::rollout::installed::Installed;
+use sitegate_setup::ssh::away::Away;
 use sitegate_setup::ssh::{Host, Reached};
 use sitegate_setup::tentative::Tentative;
 use sitegate_setup::ticket::edit::SiteEdit;
@@ -36,6 +37,7 @@ pub(super) struct Sites<'a> {
     pub(super) hosts: Vec<Host>,
     /// The risks that checking an edit has found.
     pub(super) risks: Vec<Risk>,
+    pub(super) away: Away,
 }
 
 impl<'a> Sites<'a> {
@@ -67,7 +69,22 @@ impl<'a> Sites<'a> {
             // The host's files are edited in place, so a conflict with the directory's does not matter yet.
             merged.change(setup, follow).iter().for_each(|failure| errln!("warning: {}", failure.text()));
         }
-        Ok(Self { formation, here, setup, merged, reached, hosts: Vec::new(), risks: Vec::new() })
+        Ok(Self {
+            formation,
+            here,
+            setup,
+            merged,
+            reached,
+            hosts: Vec::new(),
+            risks: Vec::new(),
+            away: Away::default(),
+        })
+    }
+
+    /// Goes on without the nodes that are `away`, although they may answer.
+    pub(super) fn leave_out(&mut self, away: &Away) {
+        self.reached.leave_out(away);
+        self.away = away.clone();
     }
 
     /// Turns the failed logins at the `dispensable` sites into warnings that end with the `consequence`.
@@ -118,7 +135,9 @@ impl<'a> Sites<'a> {
 
     /// The preparation for the ticket that `edit` adds. Call it after [`check`](Self::check).
     pub(super) fn preparation(&self, edit: &SiteEdit) -> Result<Preparation<'_>, Failure> {
-        Preparation::new(&self.hosts, &self.addresses(), |_| edit.resource())
+        let mut preparation = Preparation::new(&self.hosts, &self.addresses(), |_| edit.resource())?;
+        preparation.set_away(&self.away);
+        Ok(preparation)
     }
 
     /// All sites, each with its addresses.

@@ -4,7 +4,7 @@
 //! While a ticket is *shielded*, its constraints name an interim ticket that is granted by hand. Sitegate can then grant,
 //! revoke and fence its own ticket without any effect. The CIB holds all that an undo needs, and each step can be repeated.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -34,6 +34,9 @@ pub struct Description {
     pub here: String,
     /// All nodes, each with its address in Corosync. Remote nodes are left out.
     pub nodes: BTreeMap<String, Option<String>>,
+    /// The nodes that Pacemaker has fenced, or that have left cleanly.
+    #[serde(default)]
+    pub down: BTreeSet<String>,
     /// The longest stop of a gated resource in seconds, and that resource.
     pub slowest_stop: Option<(u64, String)>,
     /// The longest start that exceeds the default timeout, in seconds, and its resource. No stop begins while it runs.
@@ -73,6 +76,7 @@ pub fn describe(subjects: &[Subject]) -> io::Result<Description> {
         Ok(Description {
             here,
             nodes: reading.nodes().map(|(_, name)| (name.to_owned(), addresses.get(name).cloned())).collect(),
+            down: reading.nodes().map(|(_, name)| name.to_owned()).filter(|it| reading.is_down(it)).collect(),
             slowest_stop: stops.into_iter().flatten().max().map(seconds),
             slow_start: reading.timeouts.slow_start.clone().map(seconds),
         })
@@ -108,7 +112,8 @@ pub fn survey(subject: &Subject, in_force: bool) -> io::Result<Findings> {
             warnings: Vec::from_iter(of_cluster(cib)),
             ..Findings::default()
         };
-        let offline = reading.nodes().filter(|(_, name)| !cib.is_online(name));
+        // The workstation decides whether it can do without a node that is known to be down.
+        let offline = reading.nodes().filter(|(_, name)| !cib.is_online(name) && !reading.is_down(name));
         found
             .obstacles
             .extend(offline.map(|(_, name)| format!("node {name} is offline: start the cluster there")));
@@ -197,6 +202,18 @@ pub fn ungate(ticket: &str) -> io::Result<()> {
     store.apply(&store.read(|reading| edits::ungate(reading, ticket))?)
 }
 
+/// Like [`ungate`], for a shielded ticket that stays so. A node that returns with the plan in force then stops nothing.
+///
+/// # Errors
+/// As [`ungate`].
+pub fn untie(ticket: &str) -> io::Result<()> {
+    let store = Store::live();
+    let untie = |reading: &Reading<'_, '_>| {
+        Ok(reading.cib.shielded.contains(ticket).then(|| edits::delete_added(reading, ticket, &edits::ADDED)))
+    };
+    store.read(untie)?.map_or_else(|| ungate(ticket), |edits| store.apply(&edits))
+}
+
 /// Tries [`ungate`] on a copy of the CIB, unless the ticket is shielded.
 ///
 /// # Errors
@@ -205,7 +222,7 @@ pub fn try_ungate(ticket: &str) -> io::Result<()> {
     let copy = Store::live().copy()?;
     let (placements, edits, tied) = copy.read(|reading| {
         let tied = edits::tied(reading, ticket).into_iter().map(|(id, state)| (id.to_owned(), state));
-        let placements = edits::delete_added(reading, ticket, "rsc_location");
+        let placements = edits::delete_added(reading, ticket, &["rsc_location"]);
         Ok((placements, edits::ungate(reading, ticket)?, Vec::from_iter(tied)))
     })?;
     if tied.is_empty() {

@@ -15,7 +15,7 @@ use sitegate_terminal::failure::Failure;
 
 use crate::adopt::AdoptArgs;
 use crate::cluster::nodes::with_addresses;
-use crate::cluster::{Cluster, Subject, stop_time};
+use crate::cluster::{Cluster, Given, Subject, stop_time};
 use crate::create::deploy::{Deployment, Predecessor};
 use crate::pki::SetupDirectory;
 use crate::risk::RiskArgs;
@@ -40,7 +40,7 @@ pub struct Migration<'a> {
     /// The directory for the formation's files.
     pub directory: &'a Path,
     /// The login at the hosts.
-    pub ssh: &'a SshArgs,
+    pub ssh: SshArgs,
     /// Whether to change nothing.
     pub dry_run: bool,
 }
@@ -55,12 +55,15 @@ impl Migration<'_> {
             self.conf.tickets.iter().map(|it| Subject { ticket: it.name.to_string(), resource: None }),
         );
         let members = import(self.source, self.conf, &self.choices)?.members;
-        let mut clusters = BTreeMap::new();
+        let (directory, mut clusters) = (SetupDirectory::new(self.directory), BTreeMap::new());
         for (peer, member) in self.conf.peers.iter().zip(members).filter(|(peer, _)| peer.is_site) {
             let floating = Address { host: peer.host.clone(), port: self.conf.port, is_absolute: false };
+            let known = directory.addresses_of(&member.name);
+            let (given, kind) =
+                known.map_or_else(|| (vec![floating], Given::Floating), |it| (it, Given::Known));
             clusters.insert(
                 member.name.clone(),
-                Cluster::find(self.ssh, &member.name, &[floating], true, &live)?,
+                Cluster::find(&mut self.ssh, &member.name, &given, kind, &live)?,
             );
         }
         let needed = stop_time(clusters.values());
@@ -94,8 +97,8 @@ impl Migration<'_> {
         let deployed = Deployment {
             formation: file.text(),
             files: &files,
-            directory: &SetupDirectory::new(self.directory),
-            ssh: self.ssh,
+            directory: &directory,
+            ssh: &self.ssh,
             preparation: Some(&AdoptArgs::adopting()),
             live,
             predecessor: Some(&booth),

@@ -53,16 +53,27 @@ fn ask(host: &Host, subjects: &[Subject]) -> Result<Description, Failure> {
     found.ok_or_else(|| host.failure(Exit::Refused, "upgrade sitegate there to the workstation's release"))
 }
 
+/// What the addresses stand for that a site is given by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Given {
+    /// They only lead to the nodes.
+    Floating,
+    /// Some of the nodes. All must answer.
+    Nodes,
+    /// All nodes, as an earlier command has found them. One that Pacemaker knows to be down may be away.
+    Known,
+}
+
 impl Cluster {
-    /// Logs in at the `given` addresses of `site`, and then at every other node. A floating address only leads to the nodes.
+    /// Logs in at the `given` addresses of `site`, and then at every other node. Adds the nodes that are away to `ssh`.
     ///
     /// # Errors
     /// A node cannot be reached, lacks sitegate, or belongs to another cluster.
     pub fn find(
-        ssh: &SshArgs,
+        ssh: &mut SshArgs,
         site: &MemberName,
         given: &[Address],
-        is_floating: bool,
+        kind: Given,
         subjects: &[Subject],
     ) -> Result<Self, Failure> {
         let visit = |addresses: &[Address]| {
@@ -71,18 +82,30 @@ impl Cluster {
             reached.reach(ssh, site, addresses)?;
             reached.ready()?.iter().map(|host| ask(host, subjects)).collect::<Result<Vec<_>, _>>()
         };
-        let mut seen = visit(given)?;
-        let description = seen[0].clone();
+        let (mut seen, mut silent) = (Vec::new(), Vec::new());
+        // A fenced node may have booted without Pacemaker.
+        for addresses in given.chunks(if kind == Given::Known { 1 } else { given.len() }) {
+            match visit(addresses) {
+                Ok(found) => seen.extend(found),
+                Err(failure) if failure.exit == Exit::Interrupted => return Err(failure),
+                Err(failure) => silent.push((addresses[0].clone(), failure)),
+            }
+        }
+        let Some(description) = seen.first().cloned() else { return Err(silent.remove(0).1) };
         let mut addresses = given.to_vec();
-        if is_floating {
+        if kind == Given::Floating {
             (seen, addresses) = Default::default();
         }
         let refused = |text: String| {
             let hint = format!("list the addresses of all nodes of {site}, with commas between them");
             let failure = Failure::new(Exit::Refused, format!("{site}: {text}; nothing was changed"));
-            failure.maybe_hint((!is_floating).then_some(hint))
+            failure.maybe_hint((kind == Given::Nodes).then_some(hint))
         };
-        for (node, ring) in &description.nodes {
+        if let Some(node) = description.down.first().filter(|_| kind != Given::Known) {
+            let text = format!("{site}: node {node} is offline; nothing was changed");
+            return Err(Failure::new(Exit::Refused, text).hint("start the cluster there"));
+        }
+        for (node, ring) in description.nodes.iter().filter(|(node, _)| !description.down.contains(*node)) {
             if seen.iter().all(|it| it.here != *node) {
                 let resolves = |it: &Address| (it.host.to_string(), it.port).to_socket_addrs().is_ok();
                 let address = candidates(&given[0], node, ring.as_deref()).find(resolves);
@@ -99,12 +122,15 @@ impl Cluster {
                 addresses.push(address);
             }
         }
-        match seen.iter().find(|it| !it.nodes.keys().eq(description.nodes.keys())) {
-            Some(stranger) => {
-                Err(refused(format!("{} and {} are in different clusters", stranger.here, description.here)))
-            }
-            None => Ok(Self { description, addresses }),
+        if let Some(stranger) = seen.iter().find(|it| !it.nodes.keys().eq(description.nodes.keys())) {
+            return Err(refused(format!(
+                "{} and {} are in different clusters",
+                stranger.here, description.here
+            )));
         }
+        ssh.away.nodes.extend(description.down.iter().map(|node| (site.clone(), node.clone())));
+        ssh.away.addresses.extend(silent.into_iter().map(|(address, _)| address));
+        Ok(Self { description, addresses })
     }
 
     /// The names of the nodes.
@@ -162,7 +188,7 @@ pub fn stop_time<'c>(clusters: impl IntoIterator<Item = &'c Cluster>) -> StopTim
 }
 
 /// Gives the Pacemaker resources among `workloads` the timers that `clusters` need, unless `timing` has others.
-pub(crate) fn fit(workloads: &mut [Workload], timing: &mut TimingArgs, clusters: &[Cluster]) {
+pub fn fit(workloads: &mut [Workload], timing: &mut TimingArgs, clusters: &[Cluster]) {
     for workload in workloads.iter_mut().filter(|it| it.cluster_resource().is_some()) {
         workload.options.stop_time = Some(stop_time(clusters));
         if workload.options.with.is_none() && timing.failover_within.is_none() {
@@ -171,22 +197,17 @@ pub(crate) fn fit(workloads: &mut [Workload], timing: &mut TimingArgs, clusters:
     }
 }
 
-/// Like [`fit`], for a ticket that is added to `formation`.
+/// Finds the clusters of all sites of `formation`.
 ///
 /// # Errors
 /// As [`Cluster::find`].
-pub fn fit_added(
-    ssh: &SshArgs,
+pub fn of_sites(
+    ssh: &mut SshArgs,
     formation: &Formation,
-    subject: Subject,
-    workload: &mut Workload,
-    timing: &mut TimingArgs,
-) -> Result<(), Failure> {
-    let subjects = [subject];
-    let clusters =
-        formation.sites().map(|site| Cluster::find(ssh, &site.name, &site.addresses, false, &subjects));
-    fit(std::slice::from_mut(workload), timing, &clusters.collect::<Result<Vec<_>, _>>()?);
-    Ok(())
+    kind: Given,
+    subjects: &[Subject],
+) -> Result<Vec<Cluster>, Failure> {
+    formation.sites().map(|site| Cluster::find(ssh, &site.name, &site.addresses, kind, subjects)).collect()
 }
 
 #[cfg(test)]
@@ -210,6 +231,7 @@ mod tests {
             description: Description {
                 here: String::new(),
                 nodes: [].into(),
+                down: [].into(),
                 slowest_stop: Some((stop, "db".to_owned())),
                 slow_start: start.map(|it| (it, "report".to_owned())),
             },

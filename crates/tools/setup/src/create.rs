@@ -10,7 +10,7 @@ use sitegate_config::parse_ticket;
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
 
-use crate::cluster::{self, Cluster, Subject};
+use crate::cluster::{self, Cluster, Given, Subject};
 use crate::gate::fitted;
 use crate::gate::tables::{MEMBERS_FOR_FAILOVER, check_label, described};
 use crate::pki::SetupDirectory;
@@ -156,7 +156,12 @@ fn live(args: &CreateArgs) -> Vec<Subject> {
 fn with_clusters(mut args: CreateArgs) -> Result<CreateArgs, Failure> {
     let (subjects, mut clusters) = (live(&args), Vec::new());
     for site in args.sites.iter_mut().filter(|_| !subjects.is_empty()) {
-        let cluster = Cluster::find(&args.ssh, &site.name, &site.addresses, false, &subjects)?;
+        let known = SetupDirectory::new(&args.dir)
+            .addresses_of(&site.name)
+            .filter(|it| it.starts_with(&site.addresses));
+        let (given, kind) =
+            known.map_or_else(|| (site.addresses.clone(), Given::Nodes), |it| (it, Given::Known));
+        let cluster = Cluster::find(&mut args.ssh, &site.name, &given, kind, &subjects)?;
         (site.addresses, site.roster) = (cluster.addresses.clone(), cluster.roster());
         clusters.push(cluster);
     }

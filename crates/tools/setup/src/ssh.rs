@@ -1,6 +1,6 @@
 //! Logs in to members' hosts through the user's own `ssh`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use sitegate_config::{Address, MemberName};
 use sitegate_host::errln;
@@ -9,6 +9,7 @@ use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
 pub mod args;
+pub mod away;
 mod host;
 mod login;
 pub mod tunnel;
@@ -30,7 +31,7 @@ pub struct Reached {
 }
 
 impl Reached {
-    /// Logs in at each of `addresses` that was not tried before.
+    /// Logs in at each of `addresses` that was not tried before, and is not away.
     ///
     /// # Errors
     /// The user has interrupted the command.
@@ -42,7 +43,8 @@ impl Reached {
     ) -> Result<(), Failure> {
         let has_host = |hosts: &[Host]| hosts.iter().any(|host| host.member == *member);
         let mut missed = Vec::new();
-        for destination in addresses.iter().map(|address| address.host.to_string()) {
+        let present = addresses.iter().filter(|address| !args.away.addresses.contains(address));
+        for destination in present.map(|address| address.host.to_string()) {
             let opened = match self.owners.insert(destination.clone(), member.clone()) {
                 Some(owner) if owner == *member => continue,
                 Some(owner) => Err(Failure::new(
@@ -71,6 +73,13 @@ impl Reached {
             self.failures.extend(missed.into_iter().map(|failure| (member.clone(), failure)));
         }
         Ok(())
+    }
+
+    /// Forgets the hosts that are `away`. The next host of their member acts for it.
+    pub fn leave_out(&mut self, away: &away::Away) {
+        self.hosts.retain(|host| !away.addresses.iter().any(|it| host.is_at(it)));
+        let mut seen = BTreeSet::new();
+        self.hosts.iter_mut().for_each(|host| host.is_further = !seen.insert(host.member.clone()));
     }
 
     /// Runs `step` on every host, and records its failures.

@@ -14,6 +14,9 @@ use crate::constraints::READY;
 use crate::gates::GatedState;
 use crate::xml::escaped;
 
+/// The kinds of constraint that sitegate adds.
+pub(super) const ADDED: [&str; 2] = ["rsc_ticket", "rsc_location"];
+
 /// One change, with the steps that are shown to the user.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Edit {
@@ -230,12 +233,7 @@ fn added<'a, 'input>(reading: &Reading<'a, 'input>, ticket: &str) -> Vec<Node<'a
     let prefixes = ["gates-", "ready-"].map(|it| own_id(ticket, it));
     let is_own =
         |it: &Node<'_, '_>| it.attribute("id").is_some_and(|id| prefixes.iter().any(|it| id.starts_with(it)));
-    reading
-        .index
-        .constraints("rsc_ticket")
-        .chain(reading.index.constraints("rsc_location"))
-        .filter(is_own)
-        .collect()
+    ADDED.into_iter().flat_map(|it| reading.index.constraints(it)).filter(is_own).collect()
 }
 
 /// The resources that only an added constraint keeps from running, each with the state that it gates.
@@ -247,11 +245,11 @@ pub(super) fn tied<'a>(reading: &Reading<'a, '_>, ticket: &str) -> Vec<(&'a str,
     added(reading, ticket).into_iter().filter_map(gate).collect()
 }
 
-/// Deletes the added constraints that are `element`s.
-pub(super) fn delete_added(reading: &Reading<'_, '_>, ticket: &str, element: &str) -> Vec<Edit> {
+/// Deletes the added constraints that are one of the `elements`.
+pub(super) fn delete_added(reading: &Reading<'_, '_>, ticket: &str, elements: &[&str]) -> Vec<Edit> {
     let ids = added(reading, ticket)
         .into_iter()
-        .filter(|it| it.has_tag_name(element))
+        .filter(|it| elements.contains(&it.tag_name().name()))
         .filter_map(|it| it.attribute("id"));
     ids.map(|id| Action::Delete(format!("//constraints/*[@id='{id}']")).into()).collect()
 }
@@ -265,7 +263,7 @@ pub(super) fn ungate(reading: &Reading<'_, '_>, ticket: &str) -> io::Result<Vec<
         }
         edits.extend(disable(reading, id, state));
     }
-    edits.extend(["rsc_ticket", "rsc_location"].into_iter().flat_map(|it| delete_added(reading, ticket, it)));
+    edits.extend(delete_added(reading, ticket, &ADDED));
     if is_shielded {
         let mut kept = reading.constraints_of(&interim(ticket));
         kept.retain(|it| !added.contains(it));

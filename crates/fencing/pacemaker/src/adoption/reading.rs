@@ -63,6 +63,11 @@ impl<'a, 'input> Reading<'a, 'input> {
         members.filter_map(|(id, node)| Some((id, node.attribute("uname")?)))
     }
 
+    /// Whether Pacemaker knows that the node runs nothing.
+    pub(super) fn is_down(&self, name: &str) -> bool {
+        self.cib.nodes.iter().any(|it| it.name == name && !it.online && it.expected_down)
+    }
+
     /// An online node of a cluster of several that does not keep the deadlines.
     pub(super) fn unready_node(&self) -> Option<String> {
         let mut nodes =

@@ -17,6 +17,7 @@ use crate::fenced_file::with_keys;
 use crate::join::{Write, failed};
 use crate::pki::SetupDirectory;
 use crate::ssh::Host;
+use crate::ssh::away::Away;
 use sitegate_terminal::ask::{answer, is_interactive};
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
@@ -40,6 +41,8 @@ pub struct Preparation<'h, R = Host> {
     is_confirmed: bool,
     /// The live tickets that this run has begun to take over, by their source.
     begun: BTreeMap<String, BTreeSet<String>>,
+    /// The hosts of live services that are not among `hosts`.
+    away: Away,
 }
 
 struct Planned<'h, R> {
@@ -142,6 +145,7 @@ impl<'h, R: Remote> Preparation<'h, R> {
             served: BTreeSet::new(),
             is_confirmed: false,
             begun: BTreeMap::new(),
+            away: Away::default(),
         })
     }
 
@@ -421,6 +425,7 @@ impl<'h, R: Remote> Preparation<'h, R> {
         for (site, tickets) in earlier.iter().filter(|_| grants) {
             self.host_of(site).map(|index| self.ask(index, Stage::Grant, Some(tickets))).transpose()?;
         }
+        self.away.advice("").iter().for_each(|advice| R::say(&format!("warning: {advice}")));
         Ok(())
     }
 

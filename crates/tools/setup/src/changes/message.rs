@@ -55,6 +55,8 @@ pub(crate) enum LiveStep {
     Gate,
     /// Once the plan is withheld: keep a shielded service running, and keep any other from starting.
     Ungate,
+    /// Like `Ungate`, but the shield stays, because a host that is away may have the plan in force.
+    Untie,
     /// Change nothing, and fail if `Ungate` would start a service that is not shielded.
     TryUngate,
 }

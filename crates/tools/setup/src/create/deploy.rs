@@ -121,6 +121,8 @@ impl Deployment<'_> {
         let sites = Vec::from_iter(formation.sites().map(|site| (&site.name, &site.addresses[..])));
         let mut preparation = Preparation::new(hosts, &sites, |host| tried.fenced_text(&host.member))?;
         preparation.set_leaders(&formation);
+        preparation.set_away(&self.ssh.away);
+        rehearsal.refuse_second_identity(&self.ssh.away)?;
         preparation.set_live(self.live.iter().map(|it| (it.ticket.clone(), it.resource.clone())));
         self.predecessor.iter().try_for_each(|it| it.survey(hosts, self.dry_run))?;
         preparation.plan(&Vec::from_iter(groups.into_values()), args, self.dry_run)?;

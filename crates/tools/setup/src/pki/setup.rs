@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use sitegate_config::{
-    DEPUTY_FILE, FENCED_FILE, FORMATION_FILE, Formation, FormationName, Local, MEMBER_FILE, Member,
+    Address, DEPUTY_FILE, FENCED_FILE, FORMATION_FILE, Formation, FormationName, Local, MEMBER_FILE, Member,
     MemberName,
 };
 use sitegate_host::diagnostic::{Diagnostic, Source};
@@ -125,6 +125,12 @@ impl SetupDirectory {
     /// The members and tickets of formation.toml.
     pub(crate) fn formation(&self) -> Result<Formation, PkiError> {
         Ok(Formation::parse_candidate(&Source::read(&self.formation_file())?)?)
+    }
+
+    /// The addresses that an earlier command has written here for `site`.
+    pub(crate) fn addresses_of(&self, site: &MemberName) -> Option<Vec<Address>> {
+        let formation = self.formation().ok().filter(|_| self.is_in_use())?;
+        Some(formation.member(site)?.addresses.clone())
     }
 
     /// The formation as last seen in force, so that an edit of formation.toml does not keep commands from

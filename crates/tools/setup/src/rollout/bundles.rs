@@ -14,6 +14,8 @@ use crate::bundle::Bundle;
 use crate::pki::SetupDirectory;
 use crate::risk::Risk;
 use crate::ssh::Host;
+use crate::ssh::away::Away;
+use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
 /// The change that a bundle is meant to make on its host.
@@ -199,6 +201,17 @@ impl Rehearsal {
             host.tell("votes");
         }
         late.into_iter().try_for_each(install)
+    }
+
+    /// Fails if a site would get a new identity, although a node that is `away` may have created one.
+    pub(crate) fn refuse_second_identity(&self, away: &Away) -> Result<(), Failure> {
+        let creates =
+            |host: &&Host| self.purpose_at(host) == Purpose::FirstNode && away.at(host.member.as_str()) > 0;
+        self.hosts.iter().find(creates).map_or(Ok(()), |host| {
+            let text =
+                format!("only an offline node may have the identity of {}; nothing was changed", host.member);
+            Err(Failure::new(Exit::Refused, text).hint("repeat the command when all nodes are online"))
+        })
     }
 
     fn purpose_at(&self, host: &Host) -> Purpose {

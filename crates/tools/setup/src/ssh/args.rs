@@ -7,6 +7,7 @@ use clap::Args;
 use sitegate_host::durable;
 use sitegate_host::modes::PUBLIC_FILE;
 
+use super::away::Away;
 use super::login::Login;
 use crate::own_directory::own_directory;
 
@@ -20,6 +21,9 @@ pub struct SshArgs {
     /// sudo unless you log in as root
     #[arg(long, value_name = "USER", num_args = 0..=1, require_equals = true, default_missing_value = "")]
     ssh: Option<String>,
+    /// The hosts at which the command does not log in.
+    #[arg(skip)]
+    pub away: Away,
 }
 
 impl SshArgs {

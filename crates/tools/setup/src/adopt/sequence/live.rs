@@ -3,6 +3,9 @@
 //! **A service is shielded only while every other site's plans are withheld.** It then runs regardless of its ticket.
 //! So no step has a deadline, and no host undoes anything by itself: an interrupted command leaves the service running,
 //! and resumes when it is repeated.
+//!
+//! A host that is *away* runs nothing, and keeps whatever plan it had. Only an interrupted command, or a hand-back, goes
+//! on without it.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +17,18 @@ use super::Preparation;
 use crate::adopt::machine::{Done, Names};
 use crate::adopt::remote::Remote;
 use crate::changes::message::{LiveStep, Service, Stage, services};
+use crate::ssh::away::Away;
 
 impl<R: Remote> Preparation<'_, R> {
     /// Names the tickets whose services are live, each with the name of its service. A ticket without one comes from
     /// another arbiter. Call it before [`plan`](Self::plan).
     pub fn set_live(&mut self, live: impl IntoIterator<Item = (String, Option<String>)>) {
         self.request.live = live.into_iter().collect();
+    }
+
+    /// Names the hosts that the run goes on without. Call it before [`plan`](Self::plan).
+    pub fn set_away(&mut self, away: &Away) {
+        self.away = away.clone();
     }
 
     /// Checks that a live service can go back to `heir`. It changes nothing.
@@ -77,7 +86,7 @@ impl<R: Remote> Preparation<'_, R> {
         let lacking = self.request.sites.iter().filter_map(|site| {
             let needed = site.facts.services.values().filter_map(|it| Some(it.live.as_ref()?.hosts)).max()?;
             let reached = self.hosts.iter().filter(|it| it.host.member().as_str() == site.name).count();
-            (reached < needed).then(|| {
+            (reached + self.away.at(&site.name) < needed).then(|| {
                 format!(
                     "{} has {needed} nodes, but ssh has reached only {reached} of its addresses",
                     site.name
@@ -134,7 +143,9 @@ impl<R: Remote> Preparation<'_, R> {
             self.shield(&site, &self.running(&site, &tickets))?;
             self.release(&site, &tickets)?;
         }
-        Ok(())
+        // The tickets and their tables have to stay, so that the next command can reach the remaining plans.
+        let left = self.away.advice("").filter(|_| !self.begun.is_empty());
+        left.map_or(Ok(()), |advice| Err(Failure::new(Exit::Unfinished, format!("a node: {advice}"))))
     }
 
     fn shield(&mut self, site: &str, tickets: &Names) -> Done {
@@ -145,7 +156,8 @@ impl<R: Remote> Preparation<'_, R> {
     /// A host whose plan is in force would revoke a grant by hand, so all plans go first.
     fn release(&mut self, site: &str, tickets: &Names) -> Done {
         self.on_hosts(|at, _| at == site, Stage::Withdraw, tickets)?;
-        self.on_first(site, Stage::Live(LiveStep::Ungate), tickets)
+        let step = if self.away.at(site) > 0 { LiveStep::Untie } else { LiveStep::Ungate };
+        self.on_first(site, Stage::Live(step), tickets)
     }
 
     fn on_first(&mut self, site: &str, stage: Stage, tickets: &Names) -> Done {

@@ -13,6 +13,9 @@ use crate::adopt::machine::Done;
 use crate::adopt::remote::{Call, Remote};
 use crate::adopt::{AdoptArgs, Group, Preparation, Undone};
 use crate::changes::message::{Gated, Live, LiveStep, Reply, Request, Service, Stage};
+use crate::ssh::away::Away;
+
+const NODES: [(usize, usize); 4] = [(PARIS, 0), (PARIS, 1), (LYON, 0), (LYON, 1)];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Constraint {
@@ -45,6 +48,9 @@ struct World {
     holder: Option<usize>,
     /// Whether the service has been tested under its ticket.
     is_proven: bool,
+    /// A node that Pacemaker has fenced.
+    away: Option<(usize, usize)>,
+    is_listed: bool,
     steps: u32,
     fault: Option<(u32, Fault)>,
     violation: Option<&'static str>,
@@ -65,6 +71,8 @@ impl World {
             clusters: [paris, lyon],
             holder: None,
             is_proven: false,
+            away: None,
+            is_listed: true,
             steps: 0,
             fault: None,
             violation: None,
@@ -108,11 +116,16 @@ impl World {
                 it.is_granted_by_hand |= it.is_shielded && it.constraint == Constraint::Own;
                 it.is_shielded = false;
             }
+            Stage::Live(LiveStep::Untie) if it.constraint == Constraint::Added => {
+                it.constraint = Constraint::None
+            }
             Stage::Follow if it.constraint == Constraint::None && !it.is_shielded => {
                 return Err(failure("it gates nothing"));
             }
             Stage::Follow => it.in_force[node] = true,
-            Stage::Grant if it.in_force == [true; 2] => self.holder = self.holder.or(Some(site)),
+            Stage::Grant if (0..2).all(|node| it.in_force[node] || self.away == Some((site, node))) => {
+                self.holder = self.holder.or(Some(site))
+            }
             Stage::Grant => return Err(failure("a node does not keep the deadline")),
             Stage::Prove if it.is_shielded || !holds => return Err(failure("the test proves nothing")),
             Stage::Prove => self.is_proven = true,
@@ -126,7 +139,8 @@ impl World {
         }
         // A fence daemon revokes a grant that is not its own.
         self.clusters.iter_mut().for_each(|it| it.is_granted_by_hand &= it.in_force == [false; 2]);
-        let is_exposed = self.is_free(PARIS) && self.clusters[LYON].in_force.contains(&true);
+        let can_acquire = |node| self.clusters[LYON].in_force[node] && self.away != Some((LYON, node));
+        let is_exposed = self.is_listed && self.is_free(PARIS) && (0..2).any(can_acquire);
         self.violation = (self.violation)
             .or((!self.runs(PARIS)).then_some("the service stops"))
             .or(self.runs(LYON).then_some("the service runs at lyon too"))
@@ -157,7 +171,7 @@ impl Remote for Node<'_> {
     }
 
     fn is_further(&self) -> bool {
-        self.1.1 > 0
+        self.1.1 > 0 && self.0.borrow().away != Some((self.1.0, 0))
     }
 
     fn ssh_port(&self) -> Option<u16> {
@@ -182,8 +196,12 @@ impl Remote for Node<'_> {
 /// Runs an adoption or a hand-back. A failure tells whether it is undone.
 fn run(world: &RefCell<World>, adopts: bool) -> Result<(), bool> {
     let names = SITES.map(|it| it.parse::<MemberName>().unwrap());
-    let nodes = [(PARIS, 0), (PARIS, 1), (LYON, 0), (LYON, 1)].map(|it| Node(world, it, names[it.0].clone()));
+    let away = world.borrow().away;
+    let present = NODES.into_iter().filter(|it| Some(*it) != away);
+    let nodes = Vec::from_iter(present.map(|it| Node(world, it, names[it.0].clone())));
     let mut preparation = Preparation::new(&nodes, &[(&names[0], &[]), (&names[1], &[])], |_| None).unwrap();
+    let away = Vec::from_iter(away.map(|(site, _)| (names[site].clone(), String::new())));
+    preparation.set_away(&Away { nodes: away, ..Away::default() });
     if !adopts {
         let planned = preparation.plan_hand_back(TICKET, SITES[PARIS]);
         return planned.and_then(|()| preparation.hand_back_live(SITES[PARIS])).map_err(|_| false);
@@ -250,6 +268,35 @@ fn no_fault_at_any_step_stops_a_live_service_or_lets_a_second_site_have_it() {
             let twice =
                 [(first, Some((one, Fault::Killed))), (first, Some((other, Fault::Fails))), (first, None)];
             play(constraint, &[&earlier[..], &twice].concat());
+        }
+    }
+}
+
+#[test]
+fn an_interrupted_adoption_is_finished_or_undone_without_a_fenced_node() {
+    for constraint in [Constraint::None, Constraint::Own] {
+        let cases = (1..=play(constraint, &[(true, None)])).flat_map(|step| NODES.map(|node| (step, node)));
+        for ((step, node), adopts) in cases.flat_map(|it| [(it, true), (it, false)]) {
+            let world = RefCell::new(World {
+                fault: Some((step, Fault::Lost(node.0, node.1))),
+                ..World::new(constraint)
+            });
+            let _ = run(&world, true);
+            for away in [Some(node), None] {
+                world.replace_with(|it| World { fault: None, away, ..*it });
+                let result = run(&world, adopts);
+                // `ticket remove` goes on to take the ticket out of the formation.
+                world.borrow_mut().is_listed = adopts;
+                let now = world.borrow();
+                let case = format!("{now:?}: {step}, {adopts}");
+                assert_eq!((result, now.violation, now.is_free(PARIS)), (Ok(()), None, !adopts), "{case}");
+                let is_whole = if adopts {
+                    now.clusters.iter().all(|it| it.in_force == [true; 2])
+                } else {
+                    now.clusters == World::new(constraint).clusters
+                };
+                assert!(is_whole || away.is_some(), "{case}");
+            }
         }
     }
 }

@@ -67,6 +67,7 @@ impl Adoptable for Pacemaker {
             LiveStep::Shield => adoption::shield(&subject.ticket, in_force),
             LiveStep::Gate => adoption::gate(&subject, in_force),
             LiveStep::Ungate => adoption::ungate(&subject.ticket),
+            LiveStep::Untie => adoption::untie(&subject.ticket),
             LiveStep::TryUngate => adoption::try_ungate(&subject.ticket),
         }
         .map(|()| attributes)
