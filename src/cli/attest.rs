@@ -15,7 +15,7 @@ fn assertion(site: &str, ticket: Option<&str>) -> String {
     format!(
         "You are about to confirm that {what} have stopped at {site}, and cannot start there\n\
          by themselves, for example because the machines are off or cut off from storage and network.\n\
-         After `ticket hand-back`, a host starts its services at boot: keep it off the network.\n\
+         After `ticket hand-back`, a host that can reach no member starts its services at boot.\n\
          \n\
          Other sites then take over without waiting for {site} to fence.\n\
          If you are wrong, two sites run the same service (split brain), and data may be lost.\n\

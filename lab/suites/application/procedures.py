@@ -139,12 +139,14 @@ def lose_holder(wiki: Wiki, holder: Host, standby: Host) -> None:
     follow(wiki, "hand-back", holder)
     with wiki.off(holder, is_orderly=False):
         lab.do("$", f"sitegate ticket adopt db --data-from {standby.name}", 1, "attest-dead")
-        lab.do("$", f"sitegate attest-dead {holder.name} --reason off --yes-i-have-seen-it-dead", says="OFF THE NETWORK")
+        lab.do("$", f"sitegate attest-dead {holder.name} --reason off --yes-i-have-seen-it-dead", says="AWAY FROM CLIENTS")
         follow(wiki, "--data-from", holder)
         wiki.expect_served(PATIENCE_S)
     closed = ["db.closed", "files.closed", "web.closed"]
     until("the host has stopped its services", lambda: holder.out("ls", "/etc/sitegate/handed-back").split() == closed, PATIENCE_S)
     expect(holder.run("pgrep", "apache2|^postgres|mariadbd", check=False).returncode, "nothing runs there")
+    starts = holder.out("systemctl", "show", "--value", "--property=InactiveExitTimestampMonotonic", "--all", "apache2", "postgresql@*", "mariadb")
+    expect(set(starts.split()) == {"0"}, f"the host has started none of its services at boot: {starts}")
     wiki.newly_lost()
     lab.do("$", "sitegate ticket adopt db")
     finish(wiki)

@@ -25,9 +25,11 @@
 //! Secrets travel only on standard input and output.
 
 mod args;
+mod boot_order;
 mod choice;
 mod group;
 mod hand_back;
+mod inquiry;
 mod location;
 mod machine;
 pub mod on_host;

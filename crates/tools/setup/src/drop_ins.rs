@@ -31,18 +31,24 @@ type Changes = BTreeMap<PathBuf, Option<String>>;
 impl DropIns {
     /// The drop-ins for `fenced` in `directory`. Only a directory that the shipped units read gets any.
     ///
-    /// A withheld plan has none, unless another site may run the service without a lease.
+    /// A withheld plan has none, unless another site may run the service without a lease. A project that is handed back
+    /// keeps its override, so that Docker starts its containers at boot only once the other members have been asked.
     pub fn of(directory: &Path, fenced: &FenceConfig) -> Self {
-        let is_closed = |ticket: &str| Note::of(directory, ticket).is_closed();
-        let is_gated =
-            |ticket: &str| !fenced.withheld.iter().any(|it| it.as_str() == ticket) || is_closed(ticket);
-        let with_closed = (fenced.withheld.iter().any(|it| is_closed(it.as_str())))
-            .then(|| resources(&Source::new(directory.join(FENCED_FILE), &*fenced.text), is_gated).ok())
-            .flatten();
-        let fenced = with_closed.as_ref().unwrap_or(fenced);
+        let with_withheld = |selected: &dyn Fn(Note) -> bool| {
+            let is_added = |ticket: &str| selected(Note::of(directory, ticket));
+            let is_gated =
+                |ticket: &str| !fenced.withheld.iter().any(|it| it.as_str() == ticket) || is_added(ticket);
+            (fenced.withheld.iter().any(|it| is_added(it.as_str())))
+                .then(|| resources(&Source::new(directory.join(FENCED_FILE), &*fenced.text), is_gated).ok())
+                .flatten()
+        };
+        let closed = with_withheld(&|note| note.is_closed());
+        let noted = with_withheld(&|note| note.is_closed() || note.port().is_some());
         let suffix = suffix(directory).filter(|_| Path::new(UNITS).is_dir());
-        let units = suffix.map(|suffix| changes(Path::new(UNITS), &suffix, fenced)).unwrap_or_default();
-        Self { units, projects: compose::host::changes(directory, fenced) }
+        let units =
+            suffix.map(|suffix| changes(Path::new(UNITS), &suffix, closed.as_ref().unwrap_or(fenced)));
+        let projects = compose::host::changes(directory, noted.as_ref().unwrap_or(fenced));
+        Self { units: units.unwrap_or_default(), projects }
     }
 
     fn all(&self) -> impl Iterator<Item = (&PathBuf, &Option<String>)> {

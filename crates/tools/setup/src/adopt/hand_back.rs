@@ -2,13 +2,14 @@
 //!
 //! The host writes its notes and installs its unit before it asks the quorum. The unit then finishes an interrupted start,
 //! and stops the services as soon as the local member knows that they are wanted elsewhere. Both take one lock.
+//! At boot, the services wait until that unit has asked the other members.
 
 use serde::{Deserialize, Serialize};
 use sitegate_host::few::few;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
-use super::machine::{Done, Gate, Machine, Names, Progress, Vote};
+use super::machine::{Done, Gate, Machine, Names, News, Progress, Vote};
 use super::standing::Standing;
 use super::take_over::refuse_unfinished;
 use crate::workload::adoptable::{Expected, LastLease};
@@ -57,6 +58,7 @@ impl Order {
                 for ticket in tickets.iter().filter(|it| machine.note(it).is_none()) {
                     machine.set_note(ticket, Some(Progress::Pending))?;
                 }
+                machine.order_boot(tickets)?;
                 machine.start_watch()?;
                 start(
                     machine,
@@ -119,7 +121,7 @@ async fn start(machine: &impl Machine, ordered: Vec<String>, reason: &str, insis
 }
 
 /// Stops as many services as possible, even on a full disk. The fence daemon stops those whose plans are in force.
-async fn stop(machine: &impl Machine, tickets: &Names) -> Done {
+pub(super) async fn stop(machine: &impl Machine, tickets: &Names) -> Done {
     let lent = tickets - &machine.in_force();
     let mut started = lent.iter().filter(|it| machine.note(it) == Some(Progress::Started));
     let noted = started.try_for_each(|it| machine.set_note(it, Some(Progress::Pending)));
@@ -219,6 +221,39 @@ fn duty(ticket: &Standing, site: &str, note: Option<Progress>) -> Option<Action>
     }
 }
 
+/// The noted tickets for which this site has to take `action`.
+fn due(machine: &impl Machine, news: &News, action: Action) -> Done<Names> {
+    // A member that was removed learns nothing more about the tickets.
+    if news.is_removed && action == Action::Stop {
+        return Ok(machine.noted());
+    }
+    let site = machine.site()?;
+    let is_due = |it: &&Standing| duty(it, &site, machine.note(&it.ticket)) == Some(action);
+    Ok(news.standings.iter().filter(is_due).map(|it| it.ticket.clone()).collect())
+}
+
+/// The watching unit's first step at boot. Returns the tickets that another site may run by now. Their starts are
+/// cancelled, and they have to be [stopped](stop) once the boot goes on. Without any answer, all services start.
+pub(super) async fn boot(machine: &impl Machine) -> Names {
+    let noted = machine.noted();
+    let lost = machine.ask_members(&noted).await.and_then(|news| due(machine, &news, Action::Stop));
+    let lost = lost.unwrap_or_else(|failure| {
+        machine.say(&format!("cannot ask the other members: {}", failure.text()));
+        Names::new()
+    });
+    for ticket in &noted {
+        let may_start = !lost.contains(ticket);
+        let decided = machine.decide_boot(ticket, may_start);
+        if !may_start {
+            machine.say(&format!("not starting {ticket}: another site may run it"));
+        }
+        let noted = if may_start { Ok(()) } else { machine.set_note(ticket, Some(Progress::Pending)) };
+        // One failure must not keep the other services waiting.
+        decided.and(noted).unwrap_or_else(|failure| machine.say(failure.text()));
+    }
+    lost
+}
+
 /// One iteration of the unit that watches the notes. Returns whether the unit has to continue.
 pub(super) async fn watch(machine: &impl Machine) -> Done<bool> {
     // A take-over removes the notes, and its undo brings them back.
@@ -234,17 +269,12 @@ pub(super) async fn watch(machine: &impl Machine) -> Done<bool> {
     else {
         return Ok(true);
     };
-    let site = machine.site()?;
-    let due = |action| {
-        let is_due = |it: &&Standing| duty(it, &site, machine.note(&it.ticket)) == Some(action);
-        Names::from_iter(standings.iter().filter(is_due).map(|it| it.ticket.clone()))
-    };
-    // A member that was removed learns nothing more about the tickets.
-    let (lost, unfinished) = (if is_removed { noted.clone() } else { due(Action::Stop) }, due(Action::Start));
+    let news = News { is_removed, standings };
+    let (lost, unfinished) = (due(machine, &news, Action::Stop)?, due(machine, &news, Action::Start)?);
     if !lost.is_empty() {
         machine.say(&format!("stopping {}: another site may take over", few(lost.iter())));
         stop(machine, &lost).await?;
-    } else if !unfinished.is_empty() && standings.iter().all(|it| it.holder.is_none()) {
+    } else if !unfinished.is_empty() && news.standings.iter().all(|it| it.holder.is_none()) {
         let ordered = machine.survey_hand_back(&unfinished)?.into_iter().map(|(ticket, _)| ticket).collect();
         start(machine, ordered, "hand-back", false).await?;
     }

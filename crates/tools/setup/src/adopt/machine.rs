@@ -26,6 +26,8 @@ pub(super) trait Quorum {
     async fn standings(&self, tickets: &Names) -> Done<Vec<Standing>>;
     /// Whether this member knows that it was removed from the formation.
     async fn is_removed(&self) -> Done<bool>;
+    /// The newest state of the tickets at any member that answers within a few seconds.
+    async fn ask_members(&self, tickets: &Names) -> Done<News>;
     /// Asks the quorum, and waits for the effect. A refusal has a code.
     async fn vote(&self, tickets: &Names, vote: Vote<'_>) -> Done;
     /// Fails unless the formation would grant the tickets here, and stores which site has their data.
@@ -34,6 +36,14 @@ pub(super) trait Quorum {
     async fn prefer_own_data(&self, tickets: &Names, is_forgotten: bool) -> Done;
     /// Grants the tickets to this site, and waits until their services have started and pass their checks.
     async fn grant(&self, tickets: &Names) -> Done;
+}
+
+/// What a host knows of the formation.
+#[derive(Default)]
+pub(super) struct News {
+    /// Whether its member was removed.
+    pub(super) is_removed: bool,
+    pub(super) standings: Vec<Standing>,
 }
 
 /// A change of the tickets' desired state.
@@ -127,4 +137,8 @@ pub(super) trait Systemd {
     fn end_take_over(&self) -> Done;
     /// Starts the unit that watches the notes.
     fn start_watch(&self) -> Done;
+    /// Makes the services wait for that unit at the next boot.
+    fn order_boot(&self, tickets: &Names) -> Done;
+    /// Called in that unit at boot: lets the waiting services start, or keeps them from it.
+    fn decide_boot(&self, ticket: &str, may_start: bool) -> Done;
 }

@@ -7,14 +7,16 @@ use std::time::Duration;
 
 use sitegate_host::lock::Locked;
 use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_DIRECTORY, ensure_directory};
+use sitegate_host::service::ServiceManager;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
+use super::hand_back;
 pub use super::hand_back::Order;
-use super::machine::Ledger;
+use super::machine::{Ledger, Names, Systemd};
 use super::own_unit::WATCH;
-use super::this_host::{REQUEST, ThisHost};
+use super::this_host::{ASKED, REQUEST, ThisHost, note_asked};
 use crate::changes::host_file::HostFile;
 use crate::changes::message::{Reply, Request, Stage, VERSION};
 use crate::join::failed;
@@ -22,6 +24,8 @@ use crate::join::failed;
 /// Keeps the orders of a hand-back and the unit that watches it from acting at once.
 const LOCK: &str = "/run/sitegate-hand-back.lock";
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// How often the units of the services are looked up again. An upgrade may bring others.
+const ORDER_EVERY: Duration = Duration::from_secs(30);
 
 /// Carries out one stage.
 ///
@@ -69,11 +73,25 @@ pub async fn hand_back(directory: &Path, order: &Order) -> Result<(), Failure> {
 /// # Errors
 /// A service does not stop. systemd then runs this again.
 pub async fn watch(directory: &Path) -> Result<(), Failure> {
+    let is_boot = !Path::new(ASKED).exists();
+    let lost = if is_boot { hand_back::boot(&ThisHost::new(directory)).await } else { Names::new() };
+    ServiceManager::from_environment().ready();
+    if !lost.is_empty() {
+        let _lock = lock()?;
+        hand_back::stop(&ThisHost::new(directory), &lost).await?;
+    }
+    note_asked()?;
+    let mut ordered_at = Instant::now();
     loop {
         sleep(LOOK_EVERY).await;
-        let _lock = lock()?;
-        if !super::hand_back::watch(&ThisHost::new(directory)).await? {
+        let (_lock, host) = (lock()?, ThisHost::new(directory));
+        if !hand_back::watch(&host).await? {
             return WATCH.remove().map_err(failed);
+        }
+        if ordered_at.elapsed() > ORDER_EVERY && !host.is_taking_over() {
+            ordered_at = Instant::now();
+            // A restore may be under way. The last order then stays.
+            let _ = host.order_boot(&host.noted());
         }
     }
 }

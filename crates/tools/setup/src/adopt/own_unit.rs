@@ -23,18 +23,23 @@ impl OwnUnit {
         [self.0, &format!("multi-user.target.wants/{}", self.0)].map(|name| Path::new(UNITS).join(name))
     }
 
+    /// The directory of the unit's drop-ins.
+    pub(crate) fn drop_ins(self) -> PathBuf {
+        Path::new(UNITS).join(format!("{}.d", self.0))
+    }
+
     pub(crate) fn exists(self) -> bool {
         self.files()[0].exists()
     }
 
-    /// Installs the unit, and runs `sitegate on-host ARGUMENTS` in it. `restart` has its settings for a failure.
-    pub(crate) fn start(self, description: &str, arguments: &str, restart: &str) -> io::Result<()> {
+    /// Installs the unit, and runs `sitegate on-host ARGUMENTS` in it. `settings` are its type and its restarts.
+    pub(crate) fn start(self, description: &str, arguments: &str, settings: &str) -> io::Result<()> {
         let [file, wanted] = self.files();
         let program = std::env::current_exe()?.display().to_string();
         // A server that it starts without a unit has to outlive it.
         let text = format!(
             "[Unit]\nDescription=Sitegate: {description}\nAfter=sitegated.service sitegate-fenced.service\nConditionPathExists={program}\n\n\
-             [Service]\nType=exec\nExecStart={program} on-host {arguments}\n{restart}\nKillMode=process\n"
+             [Service]\nExecStart={program} on-host {arguments}\n{settings}\nKillMode=process\n"
         );
         HostFile::of_root(&file).write(text.as_bytes(), PUBLIC_FILE)?;
         if !wanted.is_symlink() {
@@ -44,6 +49,7 @@ impl OwnUnit {
     }
 
     pub(crate) fn remove(self) -> io::Result<()> {
-        self.files().into_iter().rev().try_for_each(|path| HostFile::of_root(path).remove())
+        self.files().into_iter().rev().try_for_each(|path| HostFile::of_root(path).remove())?;
+        if self.drop_ins().exists() { std::fs::remove_dir_all(self.drop_ins()) } else { Ok(()) }
     }
 }

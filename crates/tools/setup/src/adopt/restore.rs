@@ -11,6 +11,7 @@ use sitegate_host::diagnostic::Source;
 use crate::changes::change::Change;
 use crate::changes::errors::Errors;
 use crate::changes::record::{Entry, Phase, Record};
+use crate::drop_ins::DropIns;
 use crate::fenced_file::resources;
 use crate::systemctl::systemctl;
 use crate::workload::ADOPTABLE;
@@ -36,6 +37,12 @@ pub(super) fn restore(directory: &Path, record: &mut Record, attempt: &str) -> i
         of_services().filter(|it| !errors.note(for_each_workload(it, |it, a, b, c| it.begin_undo(a, b, c)))),
     );
     errors.note(record.undo_files(is_meant));
+    // The drop-ins also follow from the note of a hand-back.
+    if entries.iter().any(|it| matches!(it.change, Change::Removed { .. }))
+        && let Ok(fenced) = sitegate_backend::config::load(&directory.join(FENCED_FILE), &registry())
+    {
+        errors.note(DropIns::of(directory, &fenced).install().map_err(|it| io::Error::other(it.text())));
+    }
     if entries.iter().any(|it| it.phase > Phase::Configure) {
         errors.note(systemctl(&["daemon-reload"]).map(drop));
     }

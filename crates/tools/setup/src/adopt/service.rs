@@ -22,7 +22,7 @@ use crate::fenced_file::{each, resources};
 use crate::join::{failed, refresh_agents};
 use crate::systemctl::systemctl;
 use crate::workload::ADOPTABLE;
-use crate::workload::adoptable::{Adoptable, Expected, LastLease, Service};
+use crate::workload::adoptable::{Adoptable, BootUnits, Expected, LastLease, Service};
 use crate::workload::replica::Recipes;
 
 /// The back ends that start no service.
@@ -163,6 +163,12 @@ impl HandBack {
         let restored = record.undo_files(is_due).and(record.save());
         let forget = |_: &_| drop(Recipes.forget(&self.fenced));
         finish(&service, Some(lease)).inspect_err(forget).and(restored)
+    }
+
+    /// The units that start the service at boot while it is lent.
+    pub(super) fn boot_units(&self, entries: &[Entry]) -> io::Result<BootUnits> {
+        let (service, mut units) = (self.with(entries), BootUnits::default());
+        ADOPTABLE.iter().try_for_each(|it| it.list_boot_units(&service, &mut units)).map(|()| units)
     }
 
     /// Stops the service that was [lent](Self::lend), and fences it as its plan says.

@@ -16,8 +16,7 @@ use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 use tokio::time::sleep;
 
-use super::location;
-use super::machine::{Done, Gate, Ledger, Machine, Names, Progress, Quorum, Services, Systemd, Vote};
+use super::machine::{Done, Gate, Ledger, Machine, Names, News, Progress, Quorum, Services, Systemd, Vote};
 use super::own_unit::{TAKE_OVER, WATCH};
 use super::quorum::{Tickets, retry};
 use super::restore::restore;
@@ -25,6 +24,7 @@ use super::service::HandBack;
 use super::standing::{Standing, site_with_data};
 use super::steps::{self, local, refuse, work_out};
 use super::undo::planned;
+use super::{boot_order, inquiry, location};
 use crate::changes::change::Change;
 use crate::changes::errors::Errors;
 use crate::changes::host_file::HostFile;
@@ -41,6 +41,8 @@ use crate::workload::{self, ADOPTABLE, replica};
 pub(super) const REQUEST: &str = "/run/sitegate-take-over.request";
 /// Empty after a success, and otherwise the cause of the failure.
 const OUTCOME: &str = "/run/sitegate-take-over.outcome";
+/// Exists once the watching unit need not ask the other members any more, which it does only at boot.
+pub(super) const ASKED: &str = "/run/sitegate-hand-back.asked";
 /// How long `--prepare` leaves the service down without a message from the workstation.
 const COMMIT_WITHIN: Duration = Duration::from_secs(30);
 /// How long a site may keep acquiring a ticket again, if the quorum returns during an undo.
@@ -92,6 +94,10 @@ impl<'d> ThisHost<'d> {
     }
 }
 
+pub(super) fn note_asked() -> Done {
+    HostFile::of_root(ASKED).write(b"", PRIVATE_FILE).map_err(failed)
+}
+
 impl Machine for ThisHost<'_> {
     fn say(&self, text: &str) {
         sitegate_host::errln!("{text}");
@@ -109,6 +115,10 @@ impl Quorum for ThisHost<'_> {
 
     async fn is_removed(&self) -> Done<bool> {
         self.tickets(&Names::new())?.is_removed().await
+    }
+
+    async fn ask_members(&self, tickets: &Names) -> Done<News> {
+        inquiry::ask_members(self.directory, tickets).await
     }
 
     async fn vote(&self, tickets: &Names, vote: Vote<'_>) -> Done {
@@ -327,7 +337,11 @@ impl Systemd for ThisHost<'_> {
             outcome.remove()?;
             HostFile::of_root(REQUEST).write(&serde_json::to_vec(request)?, PRIVATE_FILE)?;
             let arguments = format!("take-over {}", request.attempt);
-            TAKE_OVER.start("take services over, or give them back", &arguments, "Restart=on-abnormal")
+            TAKE_OVER.start(
+                "take services over, or give them back",
+                &arguments,
+                "Type=exec\nRestart=on-abnormal",
+            )
         };
         start().inspect_err(|_| drop(self.end_take_over())).map_err(failed)?;
         // Release the record's lock, which the unit needs.
@@ -366,6 +380,26 @@ impl Systemd for ThisHost<'_> {
 
     fn start_watch(&self) -> Done {
         let description = "stop handed-back services when another site takes over";
-        WATCH.start(description, "watch-hand-back", "Restart=on-failure\nRestartSec=3").map_err(failed)
+        note_asked()?;
+        WATCH
+            .start(description, "watch-hand-back", "Type=notify\nRestart=on-failure\nRestartSec=3")
+            .map_err(failed)
+    }
+
+    fn order_boot(&self, tickets: &Names) -> Done {
+        let entries = self.entries()?;
+        tickets.iter().try_for_each(|ticket| {
+            let units = HandBack::of(self.directory, ticket)?.boot_units(&entries);
+            let ordered = units.and_then(|units| boot_order::set(ticket, &units));
+            ordered.map_err(|error| Failure::machine(format!("make {ticket} wait at boot"), &error))
+        })
+    }
+
+    fn decide_boot(&self, ticket: &str, may_start: bool) -> Done {
+        if !may_start {
+            return boot_order::cancel(ticket).map_err(failed);
+        }
+        let fenced = self.plans(&[ticket.to_owned()].into())?;
+        ADOPTABLE.iter().try_for_each(|it| it.admit_at_boot(&fenced)).map_err(failed)
     }
 }

@@ -1,6 +1,6 @@
 //! The interface between the adoption engine and a workload.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -33,6 +33,14 @@ pub(crate) enum Expected {
     Serving,
     /// Only what ran before the changes.
     AsBefore,
+}
+
+/// The units that start a handed-back service at boot.
+#[derive(Debug, Default)]
+pub(crate) struct BootUnits {
+    pub(crate) own: BTreeSet<String>,
+    /// Those that start other things too, and so must start in any case.
+    pub(crate) shared: BTreeSet<&'static str>,
 }
 
 /// A workload that sitegate can take over, and hand back.
@@ -133,6 +141,16 @@ pub(crate) trait Adoptable: Sync {
 
     /// Starts the service under its own unit at the site with a `lease`, and keeps it from starting at any other.
     fn finish_hand_back(&self, _service: &Service<'_>, _lease: Option<LastLease<'_>>) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Adds the units that start the service at boot while it is handed back.
+    fn list_boot_units(&self, _service: &Service<'_>, _units: &mut BootUnits) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Lets a [shared](BootUnits::shared) unit start the service in this boot.
+    fn admit_at_boot(&self, _fenced: &FenceConfig) -> io::Result<()> {
         Ok(())
     }
 

@@ -116,7 +116,15 @@ impl State {
     }
 }
 
-/// Starts the projects of `config` without a ticket.
+/// Lets the containers of the projects of `config` start until the next boot, although they have the mount.
+///
+/// # Errors
+/// A pass cannot be written.
+pub fn admit(config: &Config) -> io::Result<()> {
+    files(config).into_iter().try_for_each(|file| verbs::give_pass(&Project::at(file)))
+}
+
+/// Starts the projects of `config` without a ticket. One that still has its generated override gets the mount.
 ///
 /// # Errors
 /// `docker compose up` fails.
@@ -125,7 +133,9 @@ pub fn start(config: &Config) -> io::Result<()> {
         let docker = Docker::within(START_WITHIN);
         let model = Model::of(docker, &project)?;
         relocated::link_volumes(docker, &project, &model)?;
-        project.compose(docker, false, needs::up(docker, &model)).map(drop)
+        let is_guarded = project.outline().is_some();
+        is_guarded.then(|| verbs::give_pass(&project)).transpose()?;
+        project.compose(docker, is_guarded, needs::up(docker, &model)).map(drop)
     })
 }
 

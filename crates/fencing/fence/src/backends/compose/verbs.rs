@@ -32,9 +32,7 @@ pub(super) fn start(docker: Docker, project: &Project) -> io::Result<String> {
     relocated::link_volumes(docker, project, &model)?;
     write_override(project, &model.outline())?;
     let pass = project.pass();
-    remove_pass(&pass)?;
-    ensure_directory(pass.parent().unwrap_or(&pass), PUBLIC_DIRECTORY)?;
-    write(&pass, "")?;
+    give_pass(project)?;
     let up = needs::up(docker, &model);
     // Compose gives up on a dependency that Docker may still get running.
     while let Err(error) = project.compose(docker, true, up) {
@@ -62,6 +60,14 @@ pub(super) fn start(docker: Docker, project: &Project) -> io::Result<String> {
             }
         }
     }
+}
+
+/// Lets the containers with the mount start.
+pub(super) fn give_pass(project: &Project) -> io::Result<()> {
+    let pass = project.pass();
+    remove_pass(&pass)?;
+    ensure_directory(pass.parent().unwrap_or(&pass), PUBLIC_DIRECTORY)?;
+    write(&pass, "")
 }
 
 /// Stops the containers in their order, each within its own grace period.

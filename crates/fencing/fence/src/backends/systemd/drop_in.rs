@@ -25,10 +25,25 @@ const HEADER: &str =
 /// to go. `suffix` is empty, or `@` and the name of the instance.
 #[must_use]
 pub fn changes(units: &Path, suffix: &str, config: &Config) -> BTreeMap<PathBuf, Option<String>> {
-    let roots =
-        config.resources.iter().flat_map(|(name, resource)| started(resource).map(move |unit| (name, unit)));
-    let roots = Vec::from_iter(roots);
+    let roots = roots(config);
     decide(units, suffix, &roots, &members(&roots))
+}
+
+/// The units that the tickets of `config` start, with the members that nothing else needs.
+#[must_use]
+pub fn gated_units(config: &Config) -> BTreeSet<String> {
+    let roots = roots(config);
+    let own = members(&roots).into_values().flatten().filter(|it| !it.is_shared).map(|it| it.name);
+    own.chain(roots.iter().map(|(_, unit)| unit.as_str().to_owned())).collect()
+}
+
+/// Each ticket with each unit that it starts.
+fn roots(config: &Config) -> Vec<(&Name, &UnitName)> {
+    config
+        .resources
+        .iter()
+        .flat_map(|(name, resource)| started(resource).map(move |unit| (name, unit)))
+        .collect()
 }
 
 /// Like [`changes`], for the units that each ticket starts and their `members`.

@@ -327,12 +327,15 @@ fn attested(site: MemberId, request: u64, tickets: Option<&Tickets>, names: &Nam
         ""
     };
     let what = if what.is_empty() { String::new() } else { format!(" for {}", few(what.iter())) };
-    let boots =
-        if tickets.into_iter().flatten().any(|(_, it)| it.handed_back().is_some_and(|it| it.to == site)) {
-            "; KEEP IT OFF THE NETWORK, because it starts its handed-back services at boot"
-        } else {
-            ""
-        };
+    let boots = if tickets
+        .into_iter()
+        .flatten()
+        .any(|(_, it)| it.handed_back().is_some_and(|it| it.to == site))
+    {
+        "; KEEP IT AWAY FROM CLIENTS while it can reach no member, because it then starts its handed-back services at boot"
+    } else {
+        ""
+    };
     format!("{} is attested dead{what}{manual}{boots}", names.name(site))
 }
 

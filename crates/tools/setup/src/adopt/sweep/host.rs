@@ -8,8 +8,10 @@ use sitegate_terminal::failure::Failure;
 
 use super::world::at_once;
 use super::world::{Runs, SITES, Site, TICKET, Wanted, World, failure};
-use crate::adopt::hand_back::{Order, watch};
-use crate::adopt::machine::{Done, Gate, Ledger, Machine, Names, Progress, Quorum, Services, Systemd, Vote};
+use crate::adopt::hand_back::{self, Order, watch};
+use crate::adopt::machine::{
+    Done, Gate, Ledger, Machine, Names, News, Progress, Quorum, Services, Systemd, Vote,
+};
 use crate::adopt::remote::{Call, Remote};
 use crate::adopt::standing::Standing;
 use crate::adopt::{site, take_over};
@@ -31,6 +33,13 @@ pub(super) struct FakeHost<'w> {
 pub(super) fn settle(world: &RefCell<World>) {
     for _ in 0..3 {
         for host in [0, 1].map(|site| FakeHost::new(world, site)).iter().filter(|it| it.state().is_up) {
+            if host.state().is_waiting {
+                let lost = at_once(hand_back::boot(host));
+                if std::mem::take(&mut host.state().is_waiting) {
+                    drop(host.start_own());
+                }
+                drop(at_once(hand_back::stop(host, &lost)));
+            }
             let due = host
                 .state()
                 .take_over
@@ -193,6 +202,10 @@ impl Quorum for FakeHost<'_> {
 
     async fn is_removed(&self) -> Done<bool> {
         Ok(self.state().is_removed)
+    }
+
+    async fn ask_members(&self, tickets: &Names) -> Done<News> {
+        Ok(News { is_removed: self.is_removed().await?, standings: self.standings(tickets).await? })
     }
 
     async fn vote(&self, _tickets: &Names, vote: Vote<'_>) -> Done {
@@ -428,5 +441,13 @@ impl Systemd for FakeHost<'_> {
 
     fn start_watch(&self) -> Done {
         self.change(|site| site.is_watching = true)
+    }
+
+    fn order_boot(&self, _tickets: &Names) -> Done {
+        self.change(|site| site.is_ordered = true)
+    }
+
+    fn decide_boot(&self, _ticket: &str, may_start: bool) -> Done {
+        self.change(|site| site.is_waiting &= may_start)
     }
 }

@@ -79,6 +79,9 @@ pub(super) struct Site {
     pub(super) take_over: Option<(String, bool)>,
     pub(super) outcome: Option<Done>,
     pub(super) is_watching: bool,
+    /// Whether the service waits for the watching unit at boot, and whether it does so now.
+    pub(super) is_ordered: bool,
+    pub(super) is_waiting: bool,
 }
 
 #[derive(Debug)]
@@ -158,14 +161,14 @@ impl World {
         site.is_up && !site.is_masked && site.gate != Some(Gate::InForce) && !is_closed
     }
 
-    /// A handed-back service starts at boot whatever has happened meanwhile, as the manual warns.
     pub(super) fn boot(&mut self, index: usize) {
         let was_up = std::mem::replace(&mut self.sites[index].is_up, true);
         let starts = !was_up && self.is_startable(index);
         let site = &mut self.sites[index];
         site.take_over.iter_mut().for_each(|(_, is_due)| *is_due = true);
-        if starts && site.is_enabled {
-            site.runs = Runs::Own;
+        site.is_waiting |= starts && site.is_enabled && site.is_ordered && site.is_watching;
+        if starts && site.is_enabled && !site.is_waiting {
+            self.start(index, Runs::Own);
         }
     }
 

@@ -9,7 +9,7 @@ use super::relocate;
 use crate::changes::change::Change;
 use crate::changes::plan::Plan;
 use crate::changes::record::Phase;
-use crate::workload::adoptable::{Adoptable, Expected, LastLease, Service};
+use crate::workload::adoptable::{Adoptable, BootUnits, Expected, LastLease, Service};
 
 pub(crate) struct Compose;
 
@@ -43,6 +43,15 @@ impl Adoptable for Compose {
     /// The other sites' containers keep the mount that cannot be satisfied.
     fn finish_hand_back(&self, service: &Service<'_>, lease: Option<LastLease<'_>>) -> io::Result<()> {
         if lease.is_some() { host::start(service.fenced) } else { Ok(()) }
+    }
+
+    fn list_boot_units(&self, service: &Service<'_>, units: &mut BootUnits) -> io::Result<()> {
+        units.shared.extend(service.fenced.uses("compose").then_some("docker.service"));
+        Ok(())
+    }
+
+    fn admit_at_boot(&self, fenced: &FenceConfig) -> io::Result<()> {
+        host::admit(fenced)
     }
 
     fn stop(&self, service: &Service<'_>) -> io::Result<()> {

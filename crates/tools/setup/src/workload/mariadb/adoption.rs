@@ -14,7 +14,7 @@ use crate::changes::host_file::HostFile;
 use crate::changes::leftovers::remove_with_certificates;
 use crate::changes::plan::Plan;
 use crate::systemctl::{start_unit, systemctl};
-use crate::workload::adoptable::{Adoptable, Expected, LastLease, Service};
+use crate::workload::adoptable::{Adoptable, BootUnits, Expected, LastLease, Service};
 use crate::workload::replica::{self, levels_of};
 use crate::workload::unit::own;
 
@@ -79,6 +79,11 @@ impl Adoptable for Mariadb {
         units(service.fenced).filter(|_| lease.is_some()).try_for_each(own::unmask)
     }
 
+    fn list_boot_units(&self, service: &Service<'_>, units: &mut BootUnits) -> io::Result<()> {
+        units.own.extend(self::units(service.fenced).map(with_kind));
+        Ok(())
+    }
+
     fn stop(&self, service: &Service<'_>) -> io::Result<()> {
         units(service.fenced).try_for_each(own::shut_off)
     }
@@ -110,4 +115,9 @@ impl Adoptable for Mariadb {
 
 fn units(fenced: &FenceConfig) -> impl Iterator<Item = &str> {
     levels_of(fenced, MARIADB).into_iter().map(|(_, it)| it.settings.get("unit").map_or(UNIT, String::as_str))
+}
+
+/// systemctl accepts a service without its ending, and a unit file does not.
+fn with_kind(unit: &str) -> String {
+    format!("{}.service", unit.trim_suffix(".service"))
 }

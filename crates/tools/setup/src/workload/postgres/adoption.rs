@@ -14,7 +14,7 @@ use crate::changes::change::Change;
 use crate::changes::leftovers::{remove_lines, remove_with_certificates};
 use crate::changes::plan::Plan;
 use crate::systemctl::{start_unit, systemctl};
-use crate::workload::adoptable::{Adoptable, Expected, LastLease, Service};
+use crate::workload::adoptable::{Adoptable, BootUnits, Expected, LastLease, Service};
 use crate::workload::unit::own;
 
 /// How long a started server may refuse sessions, and a commit may wait for a standby of the user's to connect.
@@ -131,6 +131,12 @@ impl Adoptable for Postgres {
             hand_back(&server, recorded_unit(service), lease.is_some())?;
             lease.map(|_| once_ready(|| server.make_ordinary())).transpose()?;
         }
+        Ok(())
+    }
+
+    fn list_boot_units(&self, service: &Service<'_>, units: &mut BootUnits) -> io::Result<()> {
+        let packaged = Installation::all(service.fenced)?.into_iter().filter_map(|it| Some(it.unit()?.name));
+        units.own.extend(packaged.chain(recorded_unit(service)));
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 
 use sitegate_backend::config::Config as FenceConfig;
-use sitegate_fence::backends::systemd::drop_in::UNITS;
+use sitegate_fence::backends::systemd::drop_in::{self, UNITS};
 use sitegate_fence::backends::systemd::host;
 use sitegate_host::errln;
 use sitegate_host::few::few;
@@ -17,7 +17,7 @@ use crate::changes::host_file::HostFile;
 use crate::changes::plan::Plan;
 use crate::changes::record::Phase;
 use crate::systemctl::{UnitState, show, start_unit, systemctl};
-use crate::workload::adoptable::{Adoptable, Expected, LastLease, Service};
+use crate::workload::adoptable::{Adoptable, BootUnits, Expected, LastLease, Service};
 
 pub(crate) struct Units;
 
@@ -73,6 +73,11 @@ impl Adoptable for Units {
             }
             own::hand_back(&unit, lease.is_some())?;
         }
+        Ok(())
+    }
+
+    fn list_boot_units(&self, service: &Service<'_>, units: &mut BootUnits) -> io::Result<()> {
+        units.own.extend(drop_in::gated_units(service.fenced));
         Ok(())
     }
 
