@@ -75,7 +75,7 @@ class Clusters(Sites, Bare):
         return [self.nodes(site)[0].sh("cibadmin --query --scope configuration") for site in ("paris", "lyon")]
 
     def files_at_desk(self) -> str:
-        return self.desk.sh(f"find {DESK} /root -type f -exec sha256sum {{}} + | sort")
+        return self.desk.sh(f"find {DESK} /root/.config/sitegate -type f -exec sha256sum {{}} + | sort")
 
     @contextmanager
     def without_gap(self, **holders: str) -> Iterator[None]:

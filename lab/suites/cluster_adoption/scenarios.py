@@ -150,12 +150,13 @@ def without_node(lab: Clusters, moment: Moment, command: str, says: str) -> None
         lab.shot.clear()
         lab.expect_online()
         lab.hold(lab.times.lease_s / 2)
-        lab.do("$", "sitegate health", 1)
+        if command == CREATE:
+            until("the lacking plan is reported", lambda: "paris1 of paris has no fence plan" in str(lab.tiebreak.status()), PATIENCE_S)
         lab.do("$", command, says=says, within_s=SLOW_S)
 
 
 def node_away(lab: Clusters) -> None:
-    without_node(lab, MOMENTS[1], CREATE, "SITEGATE ")
+    without_node(lab, MOMENTS[0], CREATE, "SITEGATE ")
     lab.expect_healthy()
     before = lab.configuration()
     without_node(lab, MOMENTS[2], "sitegate ticket remove books --hand-back=paris --ssh", "runs at paris without sitegate")

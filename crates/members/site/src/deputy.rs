@@ -219,6 +219,7 @@ async fn keep<C: Cluster>(
                 heed_seat(line, &client, local, stores, &mut under_way).await?;
                 let orders = orders(asked, seat, mine, drift);
                 line.plans = Some(crate::plans::report(seat, mine));
+                line.lacking = crate::plans::lacking(seat, mine);
                 // This deputy may have missed the reload that made the leases shorter.
                 if let Some(sooner) =
                     time_left(seat).map(|left| left / ASKS_MIN).filter(|pause| *pause < ticks.period())

@@ -36,6 +36,10 @@ impl SiteNodes for Nodes {
             deputies::warnings(&self.site, &nodes)
                 .map(|text| OwnProblem::new(ProblemId::DeputySilent, None, text)),
         );
+        let without_plans = self.deputies.without_plans(&self.site, &nodes).into_iter();
+        findings.extend(
+            without_plans.map(|(ticket, text)| OwnProblem::new(ProblemId::CannotAcquire, Some(ticket), text)),
+        );
         nodes
     }
 

@@ -71,6 +71,12 @@ pub(crate) fn report(seat: &Status, mine: &Status) -> String {
     format!("{:x} {}", digest(&theirs), excess.as_millis())
 }
 
+/// A plan of the seat that spans the cluster, and that a deputy whose fence daemon has the status `mine` lacks.
+pub(crate) fn lacking(seat: &Status, mine: &Status) -> Option<Name> {
+    let own = worst_cases(mine);
+    worst_cases(seat).into_keys().find(|name| !own.contains_key(name)).cloned()
+}
+
 /// Reads the header's value.
 pub(crate) fn parse(text: &str) -> Option<PlanReport> {
     let (digest, ms) = text.split_once(' ')?;

@@ -20,7 +20,7 @@ use sitegate_member::state::shared::Shared;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::nodes::deputies::FITNESS_HEADER;
+use crate::nodes::deputies::{FITNESS_HEADER, LACKING_HEADER};
 use crate::nodes::{Nodes, hand_over};
 use crate::plans;
 
@@ -188,6 +188,8 @@ async fn deadlines(
         let plans = headers.get(plans::HEADER).and_then(|value| plans::parse(value.to_str().ok()?));
         let fitness = headers.get(FITNESS_HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
         relay.nodes.deputies.ask(&node, deputy.in_step, plans, fitness);
+        let lacking = headers.get(LACKING_HEADER).and_then(|value| Name::new(value.to_str().ok()?).ok());
+        relay.nodes.deputies.note_lacking(&node, lacking);
     }
     relay.ask(&who, async move |client| client.deadlines().await).await.map(Json)
 }

@@ -20,7 +20,7 @@ use tokio::time::sleep;
 
 use super::error::SeatError;
 use crate::active::Fitness;
-use crate::nodes::deputies::FITNESS_HEADER;
+use crate::nodes::deputies::{FITNESS_HEADER, LACKING_HEADER};
 use crate::seat::{SeatChain, WayToSeat};
 
 /// The longest answer, in bytes: the status of 10 000 tickets is a fifth of this.
@@ -37,6 +37,8 @@ pub(super) struct Line {
     pub(super) is_new: bool,
     /// How this node's fence plans compare with the seat's, once that is known.
     pub(super) plans: Option<String>,
+    /// A plan that the seat has, and this node lacks.
+    pub(super) lacking: Option<sitegate_fence_client::wire::Name>,
     /// How well this node suits the active role, if it takes part in the choice.
     pub(super) fitness: Option<Fitness>,
 }
@@ -60,6 +62,7 @@ impl Line {
             answer_within: Pace::of(&configuration.formation).unanswered_max,
             is_new: true,
             plans: None,
+            lacking: None,
             fitness: None,
         })
     }
@@ -129,8 +132,9 @@ impl Line {
     /// too, and keeps the connection that answers first.
     async fn get(&mut self, path: &str, within: Duration) -> Result<(StatusCode, Bytes), SeatError> {
         let fitness = self.fitness.map(|it| (FITNESS_HEADER, (it as u8).to_string()));
+        let lacking = self.lacking.as_ref().map(|it| (LACKING_HEADER, it.to_string()));
         let headers = Vec::from_iter(
-            self.plans.clone().map(|it| (crate::plans::HEADER, it)).into_iter().chain(fitness),
+            self.plans.clone().map(|it| (crate::plans::HEADER, it)).into_iter().chain(fitness).chain(lacking),
         );
         let open = self.connection.take().filter(|open| open.sender.is_ready());
         let delay = open.is_some().then_some(within);

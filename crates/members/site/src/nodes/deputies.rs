@@ -6,11 +6,16 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use sitegate_api::{NodeStatus, Successor};
+use sitegate_fence_client::wire::Name;
 use sitegate_sans_io::active::successor;
 use tokio::sync::Notify;
 
 /// The header in which a deputy reports its [`Fitness`](sitegate_sans_io::active::Fitness), as a number.
 pub(crate) const FITNESS_HEADER: &str = "sitegate-fitness";
+/// The header in which a deputy names a plan of the active node that it lacks.
+pub(crate) const LACKING_HEADER: &str = "sitegate-lacks";
+/// A command gives a new plan to one node after the other. A lack that lasts longer than this is a problem.
+const LACKING_AFTER: Duration = Duration::from_secs(10);
 /// The most node names that are tracked: more than any cluster has.
 pub(super) const NODES_MAX: usize = 64;
 /// A deputy that has not polled for this long counts as silent. It polls at least once a second.
@@ -21,6 +26,8 @@ const SILENT_AFTER: Duration = Duration::from_secs(5);
 pub(crate) struct Deputies {
     since: Instant,
     asked: Mutex<BTreeMap<String, Asked>>,
+    /// For each node that lacks a plan: that plan, and since when it has lacked any.
+    lacking: Mutex<BTreeMap<String, (Name, Instant)>>,
     plans_changed: Notify,
 }
 
@@ -44,7 +51,12 @@ struct Asked {
 
 impl Default for Deputies {
     fn default() -> Self {
-        Self { since: Instant::now(), asked: Mutex::default(), plans_changed: Notify::new() }
+        Self {
+            since: Instant::now(),
+            asked: Mutex::default(),
+            lacking: Mutex::default(),
+            plans_changed: Notify::new(),
+        }
     }
 }
 
@@ -61,6 +73,30 @@ impl Deputies {
                 self.plans_changed.notify_one();
             }
         }
+    }
+
+    /// Records a `plan` that the deputy on `node` lacks, or that it lacks none.
+    pub(crate) fn note_lacking(&self, node: &str, plan: Option<Name>) {
+        let Ok(mut lacking) = self.lacking.lock() else { return };
+        let since = lacking.remove(node).map_or_else(Instant::now, |(_, since)| since);
+        if let Some(plan) = plan.filter(|_| lacking.len() < NODES_MAX) {
+            lacking.insert(node.to_owned(), (plan, since));
+        }
+    }
+
+    /// A ticket and a warning for each of `nodes` that is up, and has lacked the ticket's plan for a while.
+    pub(crate) fn without_plans(&self, site: &str, nodes: &[NodeStatus]) -> Vec<(Name, String)> {
+        let Ok(lacking) = self.lacking.lock() else { return Vec::new() };
+        let warning = |node: &NodeStatus| {
+            let (ticket, _) = lacking.get(&node.name).filter(|(_, since)| since.elapsed() > LACKING_AFTER)?;
+            let text = format!(
+                "the node {} of {site} has no fence plan in force for {ticket}, so it cannot keep that deadline: repeat the command \
+                 that has set {ticket} up, or copy fenced.toml there and run `sitegate reload`",
+                node.name
+            );
+            Some((ticket.clone(), text))
+        };
+        nodes.iter().filter(|node| !node.seat && !node.silent).filter_map(warning).collect()
     }
 
     /// The fence plans that the deputy on `node` has last reported.
@@ -166,5 +202,19 @@ mod tests {
         let deputies = Deputies::default();
         (0..1000).for_each(|n| deputies.ask(&n.to_string(), true, None, None));
         assert_eq!(deputies.asked.lock().unwrap().len(), NODES_MAX);
+    }
+
+    #[test]
+    fn a_node_that_keeps_lacking_a_plan_is_reported() {
+        let (deputies, nodes) = (Deputies::default(), ["a", "b"].map(str::to_owned));
+        let count = || deputies.without_plans("paris", &deputies.of(&nodes, "a")).len();
+        deputies.ask("b", true, None, None);
+        deputies.note_lacking("b", Name::new("db").ok());
+        assert_eq!(count(), 0, "the plan may be on its way");
+        deputies.lacking.lock().unwrap().get_mut("b").unwrap().1 -= 2 * LACKING_AFTER;
+        deputies.note_lacking("b", Name::new("db").ok());
+        assert_eq!(count(), 1);
+        deputies.note_lacking("b", None);
+        assert_eq!(count(), 0);
     }
 }
