@@ -22,7 +22,7 @@ use crate::peer::Peer;
 use crate::product::Postgres;
 use crate::server::Server;
 use crate::settings::{Settings, rejected};
-use crate::startup;
+use crate::{startup, tls};
 
 mod backoff;
 mod outside;
@@ -56,6 +56,7 @@ impl Database {
         let server = Server::new(self.instance.clone())?;
         let password = self.password.clone();
         server.state.create()?;
+        tls::begin(&server.state)?;
         rebuild::kill_jobs(server.data_dir())?;
         Peer(&server).store_password(&password)?;
         self.instance.publish(&server.state)?;

@@ -152,7 +152,7 @@ async fn check_access(layout: &Layout, owner: &Owner, found: &mut Findings) -> R
     for database in ["replication", "postgres"] {
         if text.as_ref().is_ok_and(|text| !admits_remote(text, database)) {
             found.warnings.push(format!(
-                "{file} does not let the other site in: add `host {database} {NAME} ADDRESS scram-sha-256`"
+                "{file} does not let the other site in: add `hostssl {database} {NAME} ADDRESS scram-sha-256`"
             ));
         }
     }

@@ -35,5 +35,6 @@ mod sql;
 mod standing;
 mod startup;
 mod state;
+pub mod tls;
 mod unit;
 mod wal;

@@ -18,6 +18,7 @@ use crate::error::{Error, Result};
 use crate::lineage::Lineage;
 use crate::server::Server;
 use crate::sql::{ARCHIVE_SLOT, NAME};
+use crate::tls;
 use crate::wal::Lsn;
 
 const PASSWORD_FILE: &str = "pgpass";
@@ -104,10 +105,11 @@ impl Peer<'_> {
     /// The connection string for other programs, which must not pass for the synchronous standby.
     fn for_programs(self, silence_max_s: u32) -> String {
         let instance = &self.0.instance;
+        let security = if tls::is_required(self.0) { tls::BOUND } else { "" };
         let passfile = self.0.state.runtime_file(PASSWORD_FILE).display().to_string();
         format!(
             "host={} port={} user={NAME} dbname=postgres passfile='{}' connect_timeout={CONNECT_WITHIN_S} keepalives_idle=5 \
-             keepalives_interval=2 keepalives_count=3 tcp_user_timeout={silence_max_s}000 {} application_name={NAME}-agent",
+             keepalives_interval=2 keepalives_count=3 tcp_user_timeout={silence_max_s}000 {security} {} application_name={NAME}-agent",
             instance.pair.peer_hosts.join(","),
             self.port(),
             passfile.replace('\\', "\\\\").replace('\'', "\\'"),
@@ -196,6 +198,11 @@ impl Peer<'_> {
     /// Whether the peer accepts the ordinary connection that `pg_rewind` needs.
     pub(crate) async fn admits_rewind(self) -> bool {
         self.query("", PRIMARY_QUERY, QUERY_WITHIN).await.is_ok()
+    }
+
+    /// Logs in with these further libpq `parameters`.
+    pub(crate) async fn try_login(self, parameters: &str) -> Result<()> {
+        self.query(&format!("replication=database {parameters}"), "SELECT", QUERY_WITHIN).await.map(drop)
     }
 
     /// Runs a quick query. Applications may have taken every ordinary connection, so after a refusal it tries

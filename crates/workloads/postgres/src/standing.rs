@@ -66,7 +66,12 @@ pub(crate) fn note_acknowledged(state: &State, position: Lsn) -> Result<()> {
 
 /// Begins the record of a new primary. One that returns keeps its own.
 pub(crate) fn begin_primary(state: &State) -> Result<()> {
-    if acknowledged(state).is_some() { Ok(()) } else { note_acknowledged(state, Lsn(0)) }
+    if was_primary(state) { Ok(()) } else { note_acknowledged(state, Lsn(0)) }
+}
+
+/// Whether the server has been primary since it last streamed.
+pub(crate) fn was_primary(state: &State) -> bool {
+    acknowledged(state).is_some()
 }
 
 /// Ends the record, once the server streams as a standby.

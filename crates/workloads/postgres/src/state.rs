@@ -48,6 +48,8 @@ pub(crate) enum Flag {
     Maintenance,
     /// See [`files::ORIGINAL`].
     Original,
+    /// Logins at the other site must be [bound](crate::tls) to their TLS connection.
+    BindsLogins,
 }
 
 #[derive(Clone, Debug)]
@@ -179,6 +181,7 @@ impl Flag {
             Self::Strayed => "strayed",
             Self::Maintenance => "maintenance",
             Self::Original => files::ORIGINAL,
+            Self::BindsLogins => "binds-logins",
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::error::{Error, Result};
 use crate::server::Server;
 use crate::sql::Session;
 use crate::state::{Flag, PrimaryPermit};
-use crate::{archive, slots, startup};
+use crate::{archive, slots, startup, tls};
 
 const EVERY: Duration = Duration::from_secs(5);
 /// The pause after a failure, so that it is confirmed or cleared soon.
@@ -86,8 +86,12 @@ impl Reviewer {
                 slots::abandoned(&session).await?.or(slots::uncopied(server, &session).await.ok().flatten())
             }
         };
+        let unverified = tls::tend(server, &session).await.unwrap_or_else(|error| {
+            debug!("cannot look after TLS: {error}");
+            None
+        });
         self.keep_archive(server, session);
-        Ok(Review { unready, problem: problem.or(outdated(server)?) })
+        Ok(Review { unready, problem: problem.or(outdated(server)?).or(unverified) })
     }
 
     async fn test_start(&mut self, server: &Server, session: &Session) -> Option<String> {

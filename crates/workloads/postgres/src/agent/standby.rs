@@ -30,12 +30,12 @@ use crate::peer::{Peer, Primary};
 use crate::processes::{self, DirectoryId};
 use crate::product::Postgres;
 use crate::replication::{Receiving, leftover_slots_sql};
-use crate::server::Server;
+use crate::server::{AUTO_CONF, Server};
 use crate::settings::Settings;
 use crate::sql::Session;
 use crate::state::{Flag, RECOVERY_SIGNAL};
 use crate::wal::Lsn;
-use crate::{bypass, cluster, standing, startup};
+use crate::{bypass, cluster, standing, startup, tls};
 
 /// How often the surroundings of a streaming standby are observed.
 const OBSERVE_EVERY: Duration = Duration::from_secs(5);
@@ -113,6 +113,7 @@ impl<'a> Standby<'a> {
         self.remember(&observed);
         if observed.condition() == Condition::Streaming {
             standing::begin_standby(&self.server.state)?;
+            self.bind_stream().await?;
         }
         // A holder that resumes waits for this standby, so no long pause may have built up.
         let lease = view.as_ref().map(|it| (it.ticket.token, it.own.clone()));
@@ -132,6 +133,18 @@ impl<'a> Standby<'a> {
             self.memory.comparisons.count();
         }
         Ok(self.finding(observed.condition(), asked.and_then(Result::err)))
+    }
+
+    /// Makes a standby connect again that streams without a bound login, once that is required.
+    async fn bind_stream(&self) -> Result<()> {
+        let server = self.server;
+        if tls::is_required(server)
+            && !server.read(AUTO_CONF)?.contains(tls::BOUND)
+            && let Some(_lock) = self.lock().await?
+        {
+            server.attach(&Peer(server).for_streaming())?;
+        }
+        Ok(())
     }
 
     /// Kills a primary without the ticket, and a standby whose directory was moved away, which would keep the

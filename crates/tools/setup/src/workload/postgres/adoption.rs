@@ -8,8 +8,9 @@ use sitegate_backend::config::Config as FenceConfig;
 use sitegate_host::errln;
 use sitegate_host::modes::PUBLIC_FILE;
 use sitegate_postgres::installation::{Installation, Unit, locate};
+use sitegate_postgres::tls::CERTIFICATE_FILE;
 
-use super::plan::{self, CERTIFICATE_FILE, SETTINGS_FILE, file};
+use super::plan::{self, SETTINGS_FILE, file};
 use crate::changes::change::Change;
 use crate::changes::leftovers::{remove_lines, remove_with_certificates};
 use crate::changes::plan::Plan;

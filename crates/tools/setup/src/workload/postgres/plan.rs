@@ -10,6 +10,7 @@ use sitegate_fence::backends::systemd::drop_in::UNITS;
 use sitegate_host::few::few;
 use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_FILE};
 use sitegate_postgres::installation::{Installation, Running};
+use sitegate_postgres::tls::{CERTIFICATE_FILE, new_certificate};
 
 use super::{successor, template};
 use crate::changes::block::{self, Place};
@@ -22,9 +23,8 @@ use crate::changes::record::Phase;
 use crate::systemctl::{UnitState, show, systemctl, unit_of};
 use crate::workload::unit::own;
 
-/// The files that are added beside postgresql.conf.
+/// The file that is added beside postgresql.conf.
 pub(crate) const SETTINGS_FILE: &str = "conf.d/sitegate.conf";
-pub(crate) const CERTIFICATE_FILE: &str = "sitegate.pem";
 /// Unlike a mask, a condition that fails still satisfies `Requires=`. `packaging/services` knows the first words.
 const DROP_IN: &str = "# Written by sitegate: it runs this server itself, so a start of the unit does nothing.\n\
                        [Unit]\nConditionPathExists=!/\n";
@@ -130,13 +130,7 @@ fn configure(plan: &mut Plan<'_>, server: &Installation, running: &Running) -> i
         let certificate = file(server, main.with_file_name(CERTIFICATE_FILE));
         let path = certificate.path.display().to_string();
         plan.step(Phase::Configure, format!("write a certificate and its key to {path}"), move |host| {
-            let made =
-                rcgen::generate_simple_self_signed(["postgres".to_owned()]).map_err(io::Error::other)?;
-            host.write(
-                &certificate,
-                (made.cert.pem() + &made.signing_key.serialize_pem()).as_bytes(),
-                PRIVATE_FILE,
-            )
+            host.write(&certificate, new_certificate()?.as_bytes(), PRIVATE_FILE)
         });
         settings.extend([("ssl", "on".to_owned()), ("ssl_cert_file", path.clone()), ("ssl_key_file", path)]);
     }
