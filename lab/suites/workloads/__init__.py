@@ -22,6 +22,7 @@ SUITE = Suite(
         PACKAGE,
         HOST_ROOT,
         path("--postgres", "run the PostgreSQL in PATH/bin instead of Debian's"),
+        path("--upgrade-to", "the package that the scenarios `upgrade…` install over `--package`"),
         option("--megabytes", "how large `random-faults` makes the database", type=int, default=0),
         path("--patroni", "the program for `…-patroni`, `availability`, `dead-host` and `patroni-…`"),
     ],

@@ -25,6 +25,7 @@ use crate::settings::{Settings, rejected};
 use crate::{startup, tls};
 
 mod backoff;
+mod cancels;
 mod outside;
 mod policy;
 mod primary;

@@ -1,5 +1,6 @@
 //! The state of replication, as the local server reports it.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crate::control::RECOVERY_TARGETS;
@@ -70,6 +71,34 @@ impl Sending {
     /// The bytes of WAL that the standby lacks.
     pub(crate) fn lag(&self) -> Option<u64> {
         self.standby.or(self.slot).map(|standby| self.flushed.bytes_since(standby))
+    }
+}
+
+/// The commits that wait for the standby, and the positions just afterwards.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Waits {
+    /// A name for each that no later commit has.
+    pub(crate) commits: BTreeSet<String>,
+    pub(crate) standby: Lsn,
+    pub(crate) flushed: Lsn,
+}
+
+impl Waits {
+    /// Queries the primary. `known` is a recent state if no commit has been waiting, which spares the query.
+    pub(crate) async fn of(session: &Session, known: Option<Sending>) -> Result<Self> {
+        let (commits, sending) = match known.filter(|it| it.waiter.is_none()) {
+            Some(sending) => (String::new(), sending),
+            None => {
+                let sql = "SELECT string_agg(concat_ws(':', pid, backend_xid, extract(epoch FROM query_start)), ' ')
+                           FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+                (session.run(sql).await?.get(0).unwrap_or_default(), Sending::of(session).await?)
+            }
+        };
+        Ok(Self {
+            commits: commits.split_whitespace().map(str::to_owned).collect(),
+            standby: sending.standby.or(sending.slot).unwrap_or_default(),
+            flushed: sending.flushed,
+        })
     }
 }
 

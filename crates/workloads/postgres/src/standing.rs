@@ -21,6 +21,8 @@ const WITHIN: Duration = Duration::from_secs(3);
 /// The file with the position up to which this server may have acknowledged commits as a primary. A standby has no such
 /// file, and assumes that all of its WAL was acknowledged.
 const ACKNOWLEDGED: &str = "acknowledged";
+/// The file with the position up to which commits have stopped waiting for the standby. It exists while the standby lacks them.
+const CANCELLED: &str = "cancelled";
 
 /// How the standby at the other site relates to the local server, which is in recovery after it was primary.
 pub(crate) async fn of_peer(server: &Server, session: &Session) -> Result<Standing> {
@@ -64,6 +66,16 @@ pub(crate) fn note_acknowledged(state: &State, position: Lsn) -> Result<()> {
     Ok(durable::write(&state.durable_file(ACKNOWLEDGED), position.0.to_string().as_bytes())?)
 }
 
+/// Records how far commits were cancelled, or that the standby has them all.
+pub(crate) fn note_cancelled(state: &State, position: Option<Lsn>) -> Result<()> {
+    let Some(Lsn(position)) = position else { return state.remove_durable(CANCELLED) };
+    Ok(durable::write(&state.durable_file(CANCELLED), position.to_string().as_bytes())?)
+}
+
+pub(crate) fn cancelled(state: &State) -> Option<Lsn> {
+    files::read(&state.durable_file(CANCELLED)).ok()?.map(Lsn)
+}
+
 /// Begins the record of a new primary. One that returns keeps its own.
 pub(crate) fn begin_primary(state: &State) -> Result<()> {
     if was_primary(state) { Ok(()) } else { note_acknowledged(state, Lsn(0)) }
@@ -76,16 +88,18 @@ pub(crate) fn was_primary(state: &State) -> bool {
 
 /// Ends the record, once the server streams as a standby.
 pub(crate) fn begin_standby(state: &State) -> Result<()> {
+    note_cancelled(state, None)?;
     state.remove_durable(ACKNOWLEDGED)
 }
 
 /// Marks the data to be kept before a rewind to `fork`, if commits beyond it may have been acknowledged.
 pub(crate) fn guard_beyond(state: &State, fork: Lsn) -> Result<()> {
-    if acknowledged(state).is_some_and(|position| position <= fork) {
+    if acknowledged(state).is_some_and(|position| position <= fork) && cancelled(state) <= Some(fork) {
         return Ok(());
     }
     state.set(Flag::Replicated, false)?;
     // One copy is enough, however often the rewind is repeated.
+    note_cancelled(state, None)?;
     note_acknowledged(state, Lsn(0))
 }
 

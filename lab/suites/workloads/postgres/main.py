@@ -16,18 +16,19 @@ from lab.suites.workloads.postgres import operations as postgres_operations
 from lab.suites.workloads.postgres import scenarios as postgres_scenarios
 from lab.suites.workloads.postgres import setups as postgres_setups
 from lab.suites.workloads.postgres import takeovers as postgres_takeovers
+from lab.suites.workloads.postgres import tls as postgres_tls
 from lab.suites.workloads.postgres.availability import availability, dead_host
 from lab.suites.workloads.postgres.lab import MANUAL, PostgresLab
 from lab.suites.workloads.postgres.patroni import beside_patroni, rest_of_patroni
 from lab.suites.workloads.postgres.random_faults import random_faults
 
-MODULES = (postgres_scenarios, postgres_setups, postgres_archives, postgres_operations, postgres_takeovers)
+MODULES = (postgres_scenarios, postgres_setups, postgres_archives, postgres_operations, postgres_takeovers, postgres_tls)
 COMPARISONS = (beside_patroni, rest_of_patroni, availability, dead_host)
 SCENARIOS = {
     each.__name__.replace("_", "-"): each
-    for each in (*(scenario for module in MODULES for scenario in module.SCENARIOS), random_faults, *COMPARISONS)
+    for each in (*(scenario for module in MODULES for scenario in module.SCENARIOS), random_faults, *COMPARISONS, *postgres_tls.UPGRADES)
 }
-ON_REQUEST = ("beside-patroni", "rest-of-patroni", "availability", "dead-host")
+ON_REQUEST = ("beside-patroni", "rest-of-patroni", "availability", "dead-host", "upgrade", "upgrade-without-tls", "upgrade-primary-first")
 # `expire` and `acquire-after` in seconds. The first pair leaves a busy machine more time to fence.
 TIMERS, MEASURED_TIMERS = (4, 4), (3, 2)
 FAILURES = (RuntimeError, TimeoutError, subprocess.SubprocessError, Failed)

@@ -172,7 +172,25 @@ def primary_killed(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
 
 def primary_cut_off(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     """Without a quorum, commits wait for the standby, although the client still reaches the primary."""
-    return paused(lab, lambda: lab.cut(primary, [standby, lab.tiebreak]), standby)
+    figures = paused(lab, lambda: lab.cut(primary, [standby, lab.tiebreak]), standby)
+    lab.reconnect()
+    lab.expect_mark(primary, "yes")
+    expect(not lab.kept(primary), "commits that have ended in errors are not kept")
+    return figures
+
+
+def cancelled_commit(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """A driver's timeout ends the wait for the standby, and the client sees a success."""
+    lab.cut(primary, [standby, lab.tiebreak])
+    psql = [f"{lab.bin}/psql", "-XAt", "--command=INSERT INTO commits VALUES (-2)"]
+    said = primary.out("env", "--chdir=/", "runuser", "-u", "postgres", "--", "timeout", "--signal=INT", "1", *psql, check=False)
+    expect("INSERT 0 1" in said, f"the commit succeeds: {said}")
+    lab.expect_writes(standby)
+    lab.reconnect()
+    lab.expect_mark(primary, "yes")
+    expect(lab.sql(standby, "SELECT count(*) FROM commits WHERE id = -2") == "0", "the new primary lacks the row")
+    delete_kept(lab, primary)
+    return None
 
 
 def daemon_frozen(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
@@ -540,7 +558,7 @@ def new_password(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
 
 SCENARIOS: list[Scenario] = [
     move, move_back, move_async, move_to_lagging, move_to_dead, start_on_hung, shutdown, lower_limit, raised_limit,
-    primary_killed, primary_cut_off, daemon_frozen, server_killed, server_frozen, late_fence, both_restart,
+    primary_killed, primary_cut_off, cancelled_commit, daemon_frozen, server_killed, server_frozen, late_fence, both_restart,
     standby_killed, standby_frozen, standby_then_primary, late_yes, stalled_checkpointer, stale_no, lost_slot,
     rewind, interrupted_rewind, promoted_by_hand, started_by_hand, other_cluster, force, async_failover, lag_limit,
     limits, checks, new_password,

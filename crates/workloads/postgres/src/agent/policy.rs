@@ -1,5 +1,6 @@
 //! The agent's decisions: observations in, actions out. No I/O.
 
+pub(super) mod cancels;
 #[cfg(test)]
 mod model;
 pub(super) mod progress;

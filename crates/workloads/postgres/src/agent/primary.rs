@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, error, warn};
 
+use super::cancels::Watch;
 use super::policy::progress::Progress;
 use crate::error::{Error, Result};
 use crate::peer::Peer;
@@ -57,6 +58,10 @@ pub(super) struct Primary<'a> {
     /// Whether the standby was asked to clone itself again.
     is_reinit: bool,
     progress: Progress,
+    /// Whether `progress` is from this pass.
+    is_observed: bool,
+    /// `None` if commits never wait for the standby.
+    cancels: Option<Watch<'a>>,
     /// From where the standby has streamed since it was last disqualified.
     address: Option<IpAddr>,
     /// Why the last switch has failed.
@@ -79,6 +84,8 @@ impl<'a> Primary<'a> {
             noted: None,
             is_reinit: false,
             progress: Progress::new(Instant::now()),
+            is_observed: false,
+            cancels: server.instance.max_lag.is_none().then(|| Watch::new(&server.state)),
             address: None,
             trouble: None,
         }
@@ -103,7 +110,7 @@ impl<'a> Primary<'a> {
                 Err(error) => return Pass::new(ServerRole::Primary).failing(&error),
             },
         };
-        let result = self.replicate(&session).await;
+        let result = self.replicate_and_watch(&session).await;
         let finding = Pass {
             lag: self.progress.lag(),
             replay_lag: self.progress.last.and_then(|sending| sending.unreplayed),
@@ -118,14 +125,13 @@ impl<'a> Primary<'a> {
         match result {
             Ok(()) => {
                 self.session = Some(session);
-                Pass {
-                    is_busy: matches!(
-                        self.steps.phase,
-                        Phase::Unknown | Phase::Switching | Phase::Waiting(_)
-                    ) && !self.is_gone()
-                        && self.server.instance.max_lag.is_none(),
-                    ..finding
-                }
+                let is_switching =
+                    matches!(self.steps.phase, Phase::Unknown | Phase::Switching | Phase::Waiting(_));
+                let is_urgent = self.cancels.as_ref().is_some_and(Watch::is_urgent)
+                    && self.progress.last.is_some_and(|sending| sending.is_synchronous);
+                let is_busy =
+                    is_urgent || (is_switching && !self.is_gone() && self.server.instance.max_lag.is_none());
+                Pass { is_busy, ..finding }
             }
             Err(error @ Error::Replica(ReplicaError::Refused { code: RefusalCode::StaleToken, .. })) => {
                 error!("another lease has begun, and this site has not fenced; killing the primary");
@@ -141,6 +147,20 @@ impl<'a> Primary<'a> {
         Ok((!session.is_in_recovery().await?).then_some(session))
     }
 
+    /// Commits are cancelled just when [`replicate`](Self::replicate) waits for a quorum, so they are watched beside it.
+    async fn replicate_and_watch(&mut self, session: &Session) -> Result<()> {
+        let Some(mut cancels) = self.cancels.take() else { return self.replicate(session).await };
+        self.is_observed = false;
+        let result = tokio::select! {
+            result = self.replicate(session) => result,
+            never = cancels.run(session) => never,
+        };
+        let observed =
+            cancels.observe(session, self.progress.last.filter(|_| self.is_observed && result.is_ok())).await;
+        self.cancels = Some(cancels);
+        result.and(observed)
+    }
+
     async fn replicate(&mut self, session: &Session) -> Result<()> {
         let viewed = self.refresh_marks().await;
         // Without the lock, a hook is at work. The session ends with the server, so all that follows concerns
@@ -152,6 +172,7 @@ impl<'a> Primary<'a> {
         self.settings.refresh(session).await?;
         let sending = Sending::of(session).await?;
         self.progress.observe(Instant::now(), sending);
+        self.is_observed = true;
         self.address = self.address.or(sending.address);
         self.note_acknowledged(sending);
         if let Some(switched) = self.switching.try_join_next() {

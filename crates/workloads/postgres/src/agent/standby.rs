@@ -420,7 +420,9 @@ impl<'a> Standby<'a> {
             self.refuse_other_cluster(system, &primary, &view)?;
         }
         self.memory.is_cloned = false;
-        let is_replicated = system.is_some() && server.state.has(Flag::Replicated);
+        let is_replicated = system.is_some()
+            && server.state.has(Flag::Replicated)
+            && standing::cancelled(&server.state).is_none();
         self.rebuild(Reason::Requested { is_replicated }, &primary).await.map(Some)
     }
 
