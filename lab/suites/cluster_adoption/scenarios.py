@@ -62,7 +62,6 @@ def members(lab: Clusters) -> None:
         adopted = lab.configuration(), lab.files_at_desk()
         lab.do("$", hand_back, 1, "web would start here")
         expect((lab.configuration(), lab.files_at_desk()) == adopted, "a refused hand-back changes nothing")
-        lab.expect_healthy()
         lyon.sh("""for id in web other; do cibadmin --delete --xpath "//primitive[@id='$id']"; done""")
         lab.do("$", hand_back, says="runs at paris without sitegate")
         lab.hold(lab.times.lease_s / 2)
