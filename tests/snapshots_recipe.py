@@ -90,7 +90,7 @@ class SnapshotsRecipe(unittest.TestCase):
         self.standby.copy()
         self.assertGreater(int(self.standby.run("progress")), 1 << 20)
 
-    def test_three_diverged_states_are_kept_and_the_problem_deletes_one(self):
+    def test_all_diverged_states_are_kept_and_the_problem_deletes_one(self):
         self.swap()
         for number in range(4):
             # `rejoin` makes the data read-only, and a promotion between two divergences undoes that.
@@ -100,8 +100,8 @@ class SnapshotsRecipe(unittest.TestCase):
                 self.standby.run("keep", f"x.diverged-{number}{attempt}")
         self.standby.copy()
         self.assert_equal_data()
-        self.assertEqual(shell(self.standby, "cat .sitegate/diverged-*/file").split(), ["1", "2", "3"])
-        for _ in range(3):
+        self.assertEqual(shell(self.standby, "cat .sitegate/diverged-*/file").split(), ["0", "1", "2", "3"])
+        for _ in range(4):
             shell(self.standby, self.standby.run("upkeep").split("`")[1])
         self.assertEqual(self.standby.run("upkeep"), "")
 
