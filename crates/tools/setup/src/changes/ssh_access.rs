@@ -119,7 +119,8 @@ pub(crate) fn admit(
     let make = || {
         output(
             Command::new("ssh-keygen")
-                .args(["-q", "-t", "ed25519", "-N", "", "-C", "sitegate", "-f"])
+                // RHEL refuses Ed25519 in FIPS mode.
+                .args(["-q", "-t", "ecdsa", "-N", "", "-C", "sitegate", "-f"])
                 .arg(&copy.path),
         )?;
         fs::read_to_string(&copy.path)
