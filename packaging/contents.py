@@ -127,4 +127,5 @@ def stage_booth(release: Release, programs: Path, tree: Path) -> None:
     install(tree / "usr/lib/ocf/lib/booth", "conf/booth/geo_attr.sh")
     install(tree / "usr/share/booth", "conf/booth/service-runnable", mode=0o755)
     install(tree / UNITS, "conf/booth/booth@.service")
+    install(tree / "usr/lib/firewalld/services", "conf/firewalld/booth.xml")
     (tree / "etc/booth").mkdir(parents=True)

@@ -134,6 +134,11 @@ class Packages(unittest.TestCase):
         service = ElementTree.parse(self.tree / "usr/lib/firewalld/services/sitegate.xml")
         self.assertEqual([port.attrib for port in service.iter("port")], [{"protocol": "tcp", "port": "9929"}])
 
+    def test_the_firewalld_service_of_booth_stays(self):
+        service = ElementTree.parse(self.tree / "usr/lib/firewalld/services/booth.xml")
+        self.assertEqual([(port.get("protocol"), port.get("port")) for port in service.iter("port")], [("tcp", "9929"), ("udp", "9929")])
+        self.assertIn("/usr/lib/firewalld/services/booth.xml", run("rpm", "-qlp", self.file("sitegate-booth-*.rpm"), env=self.home))
+
     @needs_root
     def test_rpm_installs_into_a_scratch_root_and_the_programs_run_there(self):
         root = self.scratch / "root"
