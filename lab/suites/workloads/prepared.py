@@ -91,7 +91,7 @@ def existing_standby(lab: PostgresLab) -> None:
     said = protect(lab, f"--postgres {lab.data}")
     expect("unused" not in said and lyon.out(*identity) == before, "the standby's data is kept")
     lab.say(lab.sql(paris, "SELECT slot_name, active, restart_lsn FROM pg_replication_slots"))
-    expect_needrestart_to_blame_no_daemon(lab, lyon)
+    expect_needrestart_to_spare(lyon, f"{lab.bin}/postgres", "sitegate-")
 
     start, settings, restart, promote = uninstall(lab)
     lab.do("root@lyon#", start.replace("VERSION", lab.version))
@@ -103,13 +103,14 @@ def existing_standby(lab: PostgresLab) -> None:
     expect_ordinary_postgres(lab)
 
 
-def expect_needrestart_to_blame_no_daemon(lab: PostgresLab, host: Host) -> None:
-    host.run("sh", "-ec", 'cp -p "$0" "$0.new"; mv "$0.new" "$0"', f"{lab.bin}/postgres")
+def expect_needrestart_to_spare(host: Host, program: str, unit: str) -> None:
+    """Replaces the file of `program`, which runs in `unit`."""
+    host.run("sh", "-ec", 'cp -p "$0" "$0.new"; mv "$0.new" "$0"', program)
     needrestart = "needrestart -b -l -r l"
     without = host.out("unshare", "--mount", "sh", "-ec", f"mount -t tmpfs tmpfs /etc/needrestart/conf.d; {needrestart}")
-    expect("sitegate-" in without, f"without its file, needrestart blames sitegate: {without}")
+    expect(unit in without, f"without our file, needrestart would restart {unit}: {without}")
     said = host.out(*needrestart.split())
-    expect("sitegate-" not in said, f"needrestart blames no daemon of sitegate: {said}")
+    expect(unit not in said, f"needrestart spares {unit}: {said}")
 
 
 def update_mariadb(host: Host) -> None:
@@ -134,6 +135,7 @@ def mariadb_update(lab: MariadbLab) -> None:
     paris.run("mariadb", "-e", f"CREATE DATABASE app; USE app; {NOTES}")
     protect(lab, "--mariadb")
     for host in (paris, lyon):
+        expect_needrestart_to_spare(host, "/usr/sbin/mariadbd", "mariadb.service")
         update_mariadb(host)
         until("the pair is in sync", lambda: "standby (in sync)" in lab.tiebreak.out("sitegate", "health", check=False), PATIENCE_S)
         lab.expect_healthy()
