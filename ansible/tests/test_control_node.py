@@ -157,6 +157,13 @@ class Formation(unittest.TestCase):
         self.start()
         self.assertEqual(tomllib.loads((self.directory / "hosts/paris/fenced.toml").read_text())["resource"]["own"], plan_of_its_own)
 
+    def test_a_running_ticket_can_declare_that_a_kill_is_enough(self):
+        self.start()
+        self.options["tickets"]["db"]["kill_is_enough"] = ["mydb.service"]
+        converge(self.inventory(), check_mode=False)
+        levels = tomllib.loads((self.directory / "hosts/lyon/fenced.toml").read_text())["resource"]["db"]["fence"]
+        self.assertEqual([level.get("kill-is-enough") for level in levels], [["mydb.service"], None])
+
     def test_the_transition_fits_the_old_and_the_new_plans(self):
         def with_timers(**seconds):
             return {name: {"unit": f"{name}.service", "formation": {"acquire-after": f"{each}s"}} for name, each in seconds.items()}

@@ -14,6 +14,7 @@ use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use sitegate_setup::adopt::{AdoptArgs, Preparation, PrepareArgs};
 use sitegate_setup::pki::SetupDirectory;
+use sitegate_setup::risk::RiskArgs;
 pub(crate) use sitegate_setup::rollout::bundles::{self, Purpose};
 pub(crate) use sitegate_setup::rollout::follow::{Edits, record};
 use sitegate_setup::rollout::probe::{self, Peer};
@@ -54,6 +55,8 @@ pub(crate) struct HostArgs {
     dir: Option<PathBuf>,
     #[command(flatten)]
     preparation: PrepareArgs,
+    #[command(flatten)]
+    risks: RiskArgs,
     #[command(flatten)]
     member: MemberArgs,
 }
@@ -253,7 +256,7 @@ impl HostArgs {
                     format!("the files drafted in {} need the corrections above", files.display()),
                 ));
             }
-            host.try_bundle(&bundle.bytes, purpose).map(drop)
+            self.risks.settle(host.try_bundle(&bundle.bytes, purpose)?.reset_risks)
         });
         self.prepare(directory, tentative, new.ready()?, &others, role)
     }

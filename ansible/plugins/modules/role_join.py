@@ -27,6 +27,14 @@ options:
     description: Accept a host that has none of the member's addresses.
     type: bool
     default: false
+  accept_reset:
+    description: Accept a new unit whose crash could end in a reset of the host.
+    type: bool
+    default: false
+  accept_split_brain:
+    description: Accept a new container that could run at two sites.
+    type: bool
+    default: false
   timeout:
     description: Seconds to wait until the member votes.
     type: int
@@ -46,7 +54,9 @@ from ..module_utils.cli import Json, Sitegate, failure, run_module
 from ..module_utils.host import CONFIG, file_diff, masked, replace, text_of
 
 FLAGS = {"files": ["--files-only"], "started": ["--no-wait"], "voting": []}
+SWITCHES = ("any_host", "accept_reset", "accept_split_brain")
 CRL = "pki/crl.pem"
+IN_THE_ROLE = "\nIn the inventory, these are a ticket's kill_is_enough, sitegate_accept_reset and sitegate_accept_split_brain."
 SHOWN = ("formation.toml", "member.toml", "fenced.toml", CRL)
 
 
@@ -59,11 +69,11 @@ def join(module: AnsibleModule) -> Json:
     bundle = Path(module.tmpdir, "member.bundle")
     bundle.touch(0o600)
     bundle.write_bytes(base64.b64decode(options["bundle"]))
-    flags = [*FLAGS[options["until"]], *(["--any-host"] if options["any_host"] else [])]
+    flags = [*FLAGS[options["until"]], *(f"--{name.replace('_', '-')}" for name in SWITCHES if options[name])]
     flags += [f"--timeout={options['timeout']}s"] if options["until"] == "voting" else []
     code, output, errors = Sitegate(module).attempt("join", "--json", "--overwrite", "--no-reload", *flags, str(bundle))
     if code != 0:
-        raise failure("sitegate join", code, errors or output)
+        raise failure("sitegate join", code, (errors or output) + (IN_THE_ROLE if "--accept-" in errors else ""))
     return json.loads(output)
 
 
@@ -85,6 +95,8 @@ def main() -> None:
         "expected": {"type": "dict", "default": {}},
         "until": {"type": "str", "choices": list(FLAGS), "required": True},
         "any_host": {"type": "bool", "default": False},
+        "accept_reset": {"type": "bool", "default": False},
+        "accept_split_brain": {"type": "bool", "default": False},
         "timeout": {"type": "int", "default": 300},
     }
     run_module(work, options)

@@ -97,6 +97,9 @@ def host_files(inventory: Inventory, member: Member, created: dict[str, Json], h
             name: toml.merged(fenced["resource"][name] if ticket.keys() & WORKLOADS else {}, ticket.get("fenced", {}))
             for name, ticket in tickets.items()
         }
+        for name, units in ((name, ticket["kill_is_enough"]) for name, ticket in tickets.items() if ticket.get("kill_is_enough")):
+            plan = fenced["resource"][name]
+            plan["fence"] = [level | {"kill-is-enough": units} if level.get("driver") == "systemd" else level for level in plan["fence"]]
         if member.is_clustered:
             fenced["pacemaker"] = {"nodes": [host.node for host in member.hosts], "choose-active": True}
         files["fenced.toml"] = with_settings(fenced, settings["fenced"])

@@ -18,7 +18,7 @@ ROLES = ("site", "arbitrator")
 WORKLOADS = ("unit", "pacemaker", "command")
 # A ticket's own keys for each of the three files.
 FILES = ("formation", "member", "fenced")
-TICKET_KEYS = (*WORKLOADS, *FILES, "promoted", "site")
+TICKET_KEYS = (*WORKLOADS, *FILES, "promoted", "site", "kill_is_enough")
 # `-e NAME=VALUE` and INI inventories give strings, and Ansible validates a role's variables without converting them.
 CONVERSIONS: dict[str, Callable[[Any], Any]] = {
     "formation": str,
@@ -147,6 +147,9 @@ def checked_ticket(name: str, ticket: object, sites: list[str]) -> Json:
         raise Failure(f"{place}.{workloads[0]} must be a string")
     if "promoted" in ticket and not (isinstance(ticket["promoted"], bool) and "pacemaker" in ticket):
         raise Failure(f"{place}.promoted must be true or false, and needs the key pacemaker")
+    units = ticket.get("kill_is_enough", [])
+    if not isinstance(units, list) or (units and "unit" not in ticket):
+        raise Failure(f"{place}.kill_is_enough must be a list of units, and needs the key unit")
     if "site" in ticket:
         expect_one_of(str(ticket["site"]), sites, f"{place} names the unknown site")
     return ticket

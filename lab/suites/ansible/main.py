@@ -84,7 +84,8 @@ def set_up(lab: AnsibleLab) -> None:
     for host in lab.hosts.values():
         for unit, name in (("mydb", "db"), ("web", "web")):
             environment = f"EnvironmentFile=/run/sitegate/tickets/{name}.env"
-            host.put(f"/etc/systemd/system/{unit}.service", f"[Service]\n{environment}\nExecStart={WRITER}\n")
+            stop = "ExecStop=/bin/true\n" * (unit == "web")
+            host.put(f"/etc/systemd/system/{unit}.service", f"[Service]\n{environment}\nExecStart={WRITER}\n{stop}")
     lab.members = {"paris": {}, "lyon": {}, "tiebreak": ARBITRATOR}
     lab.variables = {**VARIABLES, "sitegate_fence_within": "4s", "sitegate_tickets": {"db": {"unit": "mydb.service", "site": "paris"}}}
     lab.lay_out(list(lab.members))
@@ -197,7 +198,9 @@ def tickets(lab: AnsibleLab) -> None:
         more["hand"] = {"command": "/bin/sleep 4242", "site": "lyon", "formation": {"manual": True}}
         lab.variables = before | {"sitegate_tickets": more, "sitegate_fence_within": "20s"}
         lab.playbook("--check").expect("+[ticket.web]", "+[resource.web]")
-        expect("web after a check", "web" in lab.tiebreak.out("sitegate", "config", "show"), False)
+        lab.playbook(fails=True).expect("a crash could reset a host", "sitegate_accept_reset")
+        expect("web after a check and a refusal", "web" in lab.tiebreak.out("sitegate", "config", "show"), False)
+        more["web"]["kill_is_enough"] = ["web.service"]
         lab.playbook()
         lab.expect_at("lyon", "web")
         expect("a longer acquire-after", lab.tiebreak.ticket("web")["acquire_after_ms"] > acquire_after_ms, True)

@@ -40,8 +40,8 @@ def unproven_forms(lab: Engines) -> None:
     for options, cure in (("--unit usual", "--compose FILE"), ("--command /root/start", "ExecStopPost=docker rm -f")):
         install(lab, "/root/start", "#!/bin/sh\nexec docker run localhost/app\n")
         add = f"sitegate ticket add usual {options} --ssh"
-        lab.do("$", f"script --quiet --return --command '{add}' /dev/null </dev/null", 1, "--accept-split-brain")
-        lab.do("$", add, says=cure)
+        expect("--accept-split-brain" in lab.do("$", add, 1, cure), "the refusal names the cure and the option")
+        lab.do("$", f"{add} --accept-split-brain")
         lab.do("root@paris#", "sitegate check", says=cure)
         lab.expect_problem(cure)
         lab.do("$", "sitegate drill shop --ssh --yes", 1, "without its ticket")

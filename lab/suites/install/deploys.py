@@ -66,9 +66,9 @@ def with_kill(lab: InstallLab) -> None:
 def with_failing_stop(lab: InstallLab) -> None:
     deploy(lab, "job", GOOD, "/bin/false")
     add = "sitegate ticket add job --unit job --ssh"
-    lab.do("$", f"script --quiet --return --command '{add}' /dev/null </dev/null", 1, "--kill-is-enough job.service")
+    lab.do("$", add, 1, "--kill-is-enough job.service")
     expect("job" not in lab.hosts["lyon"].out("cat", "/etc/sitegate/fenced.toml"), "the choice comes before any change")
-    lab.do("$", f"{add} && sitegate grant job --site lyon --wait-started", says="--accept-reset")
+    lab.do("$", f"{add} --accept-reset && sitegate grant job --site lyon --wait-started")
 
     # Otherwise a reset of paris would buy a failover too.
     lab.do("$", "sitegate standby rome")

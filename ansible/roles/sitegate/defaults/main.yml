@@ -12,6 +12,8 @@ sitegate_formation_settings: {}
 sitegate_member_settings: {}
 sitegate_fenced_settings: {}
 sitegate_any_host: false
+sitegate_accept_reset: false
+sitegate_accept_split_brain: false
 
 sitegate_operators: [admin]
 sitegate_viewers: []

@@ -13,7 +13,7 @@ argument_specs:
         required: true
       sitegate_tickets:
         description: The tickets by name. Each has one of C(unit), C(pacemaker) and C(command), and optionally C(site), C(promoted),
-          C(formation), C(member) and C(fenced).
+          C(kill_is_enough), C(formation), C(member) and C(fenced).
         type: dict
         required: true
       sitegate_role:
@@ -71,6 +71,14 @@ argument_specs:
         default: {}
       sitegate_any_host:
         description: Accept a host that has none of its member's addresses, as behind NAT.
+        type: bool
+        default: false
+      sitegate_accept_reset:
+        description: Accept a new unit whose crash could end in a reset of its host.
+        type: bool
+        default: false
+      sitegate_accept_split_brain:
+        description: Accept a new container that could run at two sites.
         type: bool
         default: false
       sitegate_operators:

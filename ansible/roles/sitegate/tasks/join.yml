@@ -11,6 +11,8 @@
     member: "{{ sitegate_host.member }}"
     until: "{{ 'files' if sitegate_host.clustered else 'started' }}"
     any_host: "{{ sitegate_any_host }}"
+    accept_reset: "{{ sitegate_accept_reset }}"
+    accept_split_brain: "{{ sitegate_accept_split_brain }}"
     expected: "{{ sitegate_bundles.expected[sitegate_host.member] | default({}) }}"
 
 - name: Set up the sites that have several nodes

@@ -9,6 +9,7 @@ use sitegate_host::errln;
 use sitegate_host::text::one_line;
 
 use crate::pki::{HELM_UPGRADE, SetupDirectory, Written};
+use crate::risk::RiskArgs;
 use crate::rollout::bundles::{Purpose, Rehearsal};
 use crate::rollout::follow::Edits;
 use crate::rollout::survey::Survey;
@@ -31,6 +32,8 @@ pub struct BundleArgs {
     /// With --ssh: discard the edits that were made on the hosts, instead of merging them into this directory
     #[arg(long, requires = "ssh")]
     overwrite: bool,
+    #[command(flatten)]
+    risks: RiskArgs,
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
@@ -58,7 +61,7 @@ pub fn run(args: &BundleArgs) -> Result<(), Failure> {
         );
     }
     if let Some(survey) = survey {
-        let rehearsal = Rehearsal::new(survey, &directory, Purpose::Overwrite)?;
+        let rehearsal = Rehearsal::new(survey, &directory, Purpose::Overwrite, args.risks)?;
         tentative.keep();
         rehearsal.install(&directory)?;
     }

@@ -3,10 +3,8 @@
 use clap::Args;
 pub use sitegate_fence::backends::risk::Risk;
 pub use sitegate_fence::backends::risks;
-use sitegate_host::errln;
 use sitegate_host::text::one_line;
 
-use sitegate_terminal::ask::is_interactive;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
@@ -22,7 +20,7 @@ pub struct RiskArgs {
 }
 
 impl RiskArgs {
-    /// On a terminal, refuses unless the `risks` are accepted. A script is only warned.
+    /// Refuses unless the `risks` are accepted.
     pub fn settle(self, mut risks: Vec<Risk>) -> Result<(), Failure> {
         risks.sort_by(|a, b| a.unit.cmp(&b.unit));
         risks.dedup_by(|a, b| a.unit == b.unit);
@@ -37,7 +35,7 @@ impl RiskArgs {
         let flags =
             Vec::from_iter(resets.iter().map(|it| format!("--kill-is-enough {}", one_line(&it.unit))));
         let hint = format!(
-            "choose: change the unit; or add {}, unless it holds an address, a device or a container; or add --accept-reset",
+            "choose: change the unit; or add {} (`kill-is-enough` in fenced.toml), unless it holds an address, a device or a container; or add --accept-reset",
             flags.join(" ")
         );
         object(&resets, "a crash could reset a host", &hint)
@@ -48,12 +46,24 @@ fn object(risks: &[Risk], danger: &str, hint: &str) -> Result<(), Failure> {
     if risks.is_empty() {
         return Ok(());
     }
-    let warnings = risks.iter().map(|risk| one_line(&risk.warning));
-    if is_interactive() {
-        let causes: String = warnings.map(|warning| format!("\n  {warning}")).collect();
-        return Err(Failure::new(Exit::Refused, format!("{danger}; nothing was changed:{causes}")).hint(hint));
+    let causes = String::from_iter(risks.iter().map(|risk| format!("\n  {}", one_line(&risk.warning))));
+    Err(Failure::new(Exit::Refused, format!("{danger}; nothing was changed:{causes}")).hint(hint))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_kind_of_risk_needs_its_own_option() {
+        let risk =
+            |is_container| vec![Risk { unit: "a.service".into(), warning: "why".into(), is_container }];
+        for (accept_reset, accept_split_brain) in [(false, false), (true, false), (false, true), (true, true)]
+        {
+            let args = RiskArgs { accept_reset, accept_split_brain };
+            assert_eq!(args.settle(risk(false)).is_ok(), accept_reset);
+            assert_eq!(args.settle(risk(true)).is_ok(), accept_split_brain);
+            assert!(args.settle(Vec::new()).is_ok());
+        }
     }
-    warnings.for_each(|warning| errln!("warning: {warning}"));
-    errln!("hint: {hint}");
-    Ok(())
 }

@@ -78,8 +78,7 @@ impl Deployment<'_> {
                 let survey = Survey::of_listed(self.ssh, &tried)?;
                 prepares.then(|| AdoptArgs::refuse_old_releases(&survey.reached.hosts)).transpose()?;
                 let purpose = if prepares { Purpose::Withheld } else { Purpose::Join };
-                let mut rehearsal = Rehearsal::new(survey, &tried, purpose)?;
-                self.reset.settle(std::mem::take(&mut rehearsal.risks))?;
+                let mut rehearsal = Rehearsal::new(survey, &tried, purpose, self.reset)?;
                 rehearsal.is_changed |= is_changed;
                 if let Some(args) = self.preparation {
                     return self.prepare(args, &tried, &rehearsal);
@@ -92,7 +91,8 @@ impl Deployment<'_> {
         }
         let tentative = Tentative::default();
         let (mut is_changed, bundles) = tentative.change(directory, || self.write(directory))?;
-        let rehearse = || Rehearsal::new(Survey::of_listed(self.ssh, directory)?, directory, Purpose::Join);
+        let rehearse =
+            || Rehearsal::new(Survey::of_listed(self.ssh, directory)?, directory, Purpose::Join, self.reset);
         let rehearsal = self.ssh.is_on().then(rehearse).transpose()?;
         tentative.keep();
         self.remember();

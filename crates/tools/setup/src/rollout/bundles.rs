@@ -12,7 +12,7 @@ use super::probe::{self, Peer};
 use super::survey::Survey;
 use crate::bundle::Bundle;
 use crate::pki::SetupDirectory;
-use crate::risk::Risk;
+use crate::risk::{Risk, RiskArgs};
 use crate::ssh::Host;
 use crate::ssh::away::Away;
 use sitegate_terminal::exit::Exit;
@@ -50,8 +50,9 @@ pub struct Preview {
     initialized: bool,
     #[serde(default)]
     kept: Vec<PathBuf>,
+    /// The risks of the resources that are new to the host.
     #[serde(default)]
-    reset_risks: Vec<Risk>,
+    pub reset_risks: Vec<Risk>,
 }
 
 impl Host {
@@ -77,13 +78,17 @@ impl Host {
     }
 
     /// The `join` command lines for the dry run and the real run. A host that answers at the member's address
-    /// is the right one, also behind NAT. A member gets only one store.
+    /// is the right one, also behind NAT. A member gets only one store. The caller settles the risks that the dry run
+    /// reports, for all hosts at once.
     const fn words(&self, purpose: Purpose) -> [&'static str; 2] {
         macro_rules! join {
             ($options:literal) => {
                 [
-                    concat!("join - --any-host --dry-run --json ", $options),
-                    concat!("join - --any-host ", $options),
+                    concat!(
+                        "join - --any-host --accept-reset --accept-split-brain --dry-run --json ",
+                        $options
+                    ),
+                    concat!("join - --any-host --accept-reset --accept-split-brain ", $options),
                 ]
             };
         }
@@ -110,7 +115,6 @@ pub(crate) struct Rehearsal {
     pub(crate) is_changed: bool,
     /// Whether the hosts are those of all members.
     is_whole: bool,
-    pub(crate) risks: Vec<Risk>,
     /// For each host that has no configuration yet, the files that it will get.
     fresh: Vec<Vec<PathBuf>>,
     /// The hosts that are nodes of a cluster, by their destination, each with whether it has a store.
@@ -122,11 +126,12 @@ impl Rehearsal {
     /// nothing.
     ///
     /// # Errors
-    /// A host is not ready.
+    /// A host is not ready, or a new resource has a risk that is not `accepted`.
     pub(crate) fn new(
         mut survey: Survey,
         directory: &SetupDirectory,
         purpose: Purpose,
+        accepted: RiskArgs,
     ) -> Result<Self, Failure> {
         let mut reached = std::mem::take(&mut survey.reached);
         let mut is_changed = false;
@@ -172,7 +177,9 @@ impl Rehearsal {
             probing.filter_map(|host| Some((host.member.clone(), probe::check_all(host, &each).err()?))),
         );
         reached.failures.extend(unreached);
-        Ok(Self { hosts: reached.ready()?, purpose, is_changed, is_whole, risks, fresh, nodes })
+        let hosts = reached.ready()?;
+        accepted.settle(risks)?;
+        Ok(Self { hosts, purpose, is_changed, is_whole, fresh, nodes })
     }
 
     /// # Errors
@@ -194,8 +201,8 @@ impl Rehearsal {
         for host in early.iter().filter(|host| is_new && !host.is_further) {
             let words = match self.purpose_at(host) {
                 Purpose::Join => "join - --timeout 1m",
-                Purpose::Withheld => "join - --timeout 1m --withhold",
-                _ => "join - --timeout 1m --withhold --node",
+                Purpose::Withheld => "join - --accept-reset --accept-split-brain --timeout 1m --withhold",
+                _ => "join - --accept-reset --accept-split-brain --timeout 1m --withhold --node",
             };
             host.run(words, &read(directory, host)?)?;
             host.tell("votes");
