@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
-use std::os::unix::fs::chown;
+use std::os::unix::fs::{chown, symlink};
 use std::path::Path;
 
 use sitegate_host::modes::{PRIVATE_DIRECTORY, ensure_directory};
@@ -36,7 +36,7 @@ pub(crate) async fn test(server: &Server, session: Option<&Session>, name: &str)
         for name in ["PG_VERSION", "global/pg_control", AUTO_CONF] {
             fs::write(scratch.join(name), fs::read(server.data_dir().join(name)).unwrap_or_default())?;
         }
-        Ok(())
+        link_others(server.data_dir(), &scratch)
     };
     owner.act(fill).map_err(Error::file("fill", &scratch))?;
     let layout = Layout { data_dir: scratch, ..server.instance.layout.clone() };
@@ -48,6 +48,25 @@ pub(crate) async fn test(server: &Server, session: Option<&Session>, name: &str)
         (result, _) => result.map(|_| None)?,
     };
     mistake.map_or(Ok(()), |mistake| Err(Error::WouldNotStart(one_line(mistake.trim()).into_owned())))
+}
+
+/// Makes the files in `data_dir` that are not the server's own appear in `scratch`. The settings for TLS may name them
+/// by a relative path.
+fn link_others(data_dir: &Path, scratch: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(data_dir).into_iter().flatten() {
+        let name = entry?.file_name();
+        let text = name.to_string_lossy();
+        let is_own = text == "base"
+            || text.starts_with("postmaster.")
+            || (text.starts_with("pg_") && !text.contains('.'));
+        let link = scratch.join(&name);
+        // The plan may have had another data directory.
+        link.is_symlink().then(|| fs::remove_file(&link)).transpose()?;
+        if !is_own && !link.exists() {
+            symlink(data_dir.join(&name), link)?;
+        }
+    }
+    Ok(())
 }
 
 /// The log's message on why the last recorded start has failed. With `logging_collector`, only the earliest

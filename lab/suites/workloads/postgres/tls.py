@@ -18,7 +18,9 @@ def reconfigure(lab: PostgresLab, host: Host, file: str, pattern: str, new: str,
 
 def expect_verified(lab: PostgresLab, primary: Host, standby: Host) -> None:
     def is_verified() -> bool:
-        return "channel_binding=require" in lab.sql(standby, "SELECT conninfo FROM pg_stat_wal_receiver") and lab.sql(primary, ENCRYPTED) == "t"
+        # A former primary may not be up yet.
+        receiver = lab.psql(standby, "SELECT conninfo FROM pg_stat_wal_receiver").stdout
+        return "channel_binding=require" in receiver and lab.sql(primary, ENCRYPTED) == "t"
 
     until("the standby streams with a bound login", is_verified, PATIENCE_S)
     lab.expect_mark(standby, "yes")
