@@ -26,6 +26,8 @@ metadata:
 rules:
   - {apiGroups: [sitegate.internal], resources: [tickets, tickets/status], verbs: [list, create, patch, delete]}
   - {apiGroups: [""], resources: [nodes], verbs: [get{{ if .Values.controller.attestDeletedNodes }}, list, watch{{ end }}]}
+  - {apiGroups: [""], resources: [persistentvolumes], verbs: [get, list]}
+  - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -51,6 +53,7 @@ metadata:
   labels: {{- include "sitegate.labels" "seat" | nindent 4 }}
 rules:
   - {apiGroups: [""], resources: [pods], verbs: [list, watch, patch, delete]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get]}
   - {apiGroups: [apps], resources: [statefulsets, replicasets], verbs: [get]}
   - {apiGroups: [batch], resources: [cronjobs], verbs: [get]}
   - {apiGroups: [batch], resources: [jobs], verbs: [get, delete]}

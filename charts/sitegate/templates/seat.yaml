@@ -25,6 +25,7 @@ metadata:
   labels: {{- include "sitegate.labels" "seat" | nindent 4 }}
 data:
   tickets.json: {{ $generated.tickets | default dict | toJson | quote }}
+  drivers.json: {{ $generated.drivers | default dict | toJson | quote }}
 {{- with $seat.service.type }}
 ---
 apiVersion: v1
@@ -64,7 +65,7 @@ spec:
       annotations:
         {{- include "sitegate.pairs" $seat.podAnnotations | indent 8 }}
         kubectl.kubernetes.io/default-container: sitegated
-        sitegate.internal/files: {{ list $generated.seatFiles $generated.tickets | toJson | sha256sum }}
+        sitegate.internal/files: {{ list $generated.seatFiles $generated.tickets $generated.drivers | toJson | sha256sum }}
     spec:
       serviceAccountName: sitegate-controller
       automountServiceAccountToken: false

@@ -66,15 +66,55 @@ def second_runtime(lab: KubernetesLab) -> None:
         lab.lyon.kubectl("delete", "deployment", "stray", "--namespace=shop")
 
 
-def shared_disk(lab: KubernetesLab) -> None:
-    """With the manual's plan, a node that still has the disk mounted is reset before the other site starts."""
-    level, file = MANUAL.block("toml", "unmounted"), lab.shared / "desk/hosts/paris/nodes/fenced.toml"
-    before, directory = file.read_text(), level.split('unmounted = ["')[1].split('"')[0]
+def declare_drivers(lab: KubernetesLab, site: str) -> str:
+    """Puts the manual's plan in force for the first ticket. Returns the file as it was."""
+    level, file = MANUAL.block("toml", "shared-drivers"), lab.shared / f"desk/hosts/{site}/nodes/fenced.toml"
+    before: str = file.read_text()
     start = before.index("fence = [")
     file.write_text(before[:start] + level + before[before.index("\n]\n", start) + 3 :])
-    lab.follow(MANUAL, "paris upgrade")
-    until("the node pods are new", lambda: len(lab.paris.get("pods", "--namespace=sitegate")) == 3, PATIENCE_S)
+    lab.do("$", f"sitegate bundle && {UPGRADE.format(site)} --wait")
+    cluster = lab.clusters[site]
+    until("the node pods are new", lambda: len(cluster.get("pods", "--namespace=sitegate")) == len(cluster.nodes) + 1, PATIENCE_S)
     lab.expect_healthy()
+    return before
+
+
+def undeclared_volume(lab: KubernetesLab) -> None:
+    """A pod with a claim waits at the holder, whose other pods go on, and keeps the other site from taking the ticket."""
+    for cluster in lab.clusters.values():
+        node = cluster.nodes[0]
+        node.run("mkdir", "-p", "/var/lib/notes")
+        here = {"nodeSelectorTerms": [{"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [node.name]}]}]}
+        common = {"storageClassName": "local", "accessModes": ["ReadWriteOnce"]}
+        volume = common | {"capacity": {"storage": "1Gi"}, "local": {"path": "/var/lib/notes"}, "nodeAffinity": {"required": here}}
+        claim = common | {"resources": {"requests": {"storage": "1Gi"}}}
+        notes = lab.deployment(cluster.site, "shop", "notes")
+        notes["spec"]["replicas"], pod = 1, notes["spec"]["template"]["spec"]
+        pod["volumes"].append({"name": "notes", "persistentVolumeClaim": {"claimName": "notes"}})
+        pod["containers"][0]["volumeMounts"].append({"name": "notes", "mountPath": "/notes"})
+        cluster.apply(
+            {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "notes"}, "spec": volume},
+            {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "notes", "namespace": "shop"}, "spec": claim},
+            notes,
+        )
+    until("health names the driver", lambda: 'add "local" to' in lab.tiebreak.out("sitegate", "status", check=False), 2 * PATIENCE_S)
+    lab.do("root@tiebreak#", "sitegate move shop --to lyon", 1, "shop/notes")
+    lab.expect_to_stay(FAILOVER_AFTER_S, shop=BOTH)
+    expect(lab.paris.get("pods", "--namespace=shop", "--selector=app=notes")[0]["spec"]["schedulingGates"], "the pod waits")
+    file = lab.shared / "desk/hosts/lyon/nodes/fenced.toml"
+    before = declare_drivers(lab, "lyon")
+    lab.bring("shop", "lyon")
+    lab.lyon.kubectl("wait", "--namespace=shop", "deployment/notes", "--for=condition=Available", "--timeout=60s")
+    for cluster in lab.clusters.values():
+        cluster.kubectl("delete", "--namespace=shop", "deployment/notes", "pvc/notes", "pv/notes")
+    file.write_text(before)
+    lab.do("$", f"sitegate bundle && {UPGRADE.format('lyon')} --wait")
+
+
+def shared_disk(lab: KubernetesLab) -> None:
+    """With the manual's plan, a node that still has the disk mounted is reset before the other site starts."""
+    before = declare_drivers(lab, "paris")
+    file, directory = lab.shared / "desk/hosts/paris/nodes/fenced.toml", "/var/lib/kubelet/plugins/kubernetes.io/csi/san.example.net"
     lab.paris2.run("sh", "-c", f"mkdir -p {directory}/disk && mount -t tmpfs disk {directory}/disk")
     with lab.paris_cut_off():
         lab.expect_on("shop", "lyon1")
@@ -251,7 +291,7 @@ def last_chart(lab: KubernetesLab) -> None:
 SCENARIOS = {
     scenario.__name__.replace("_", "-"): scenario
     for scenario in (
-        *(label_alone, second_runtime, shared_disk, node_vanishes, nodes_replaced, last_chart),
+        *(label_alone, second_runtime, shared_disk, undeclared_volume, node_vanishes, nodes_replaced, last_chart),
         *(etcd_down, scheduler_down, standby_rollout, bad_upgrade, existing_secret, socket_deleted, kubelet_restarted),
     )
 }

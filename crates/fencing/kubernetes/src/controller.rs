@@ -19,9 +19,11 @@ mod mirror;
 mod pods;
 mod revisions;
 mod seat;
+mod storage;
 mod tenures;
 mod trouble;
 
+use storage::{Declared, Storage};
 use tenures::Tickets;
 
 /// Lets the pods of a ticket start while this site holds it, and shows tickets as Kubernetes objects
@@ -52,7 +54,7 @@ enum Arguments {
 
 #[derive(Debug, Args)]
 struct Site {
-    /// A JSON object with each ticket's list of namespaces
+    /// A JSON object with each ticket's list of namespaces; drivers.json beside it has the declared volume drivers
     tickets: PathBuf,
     /// The socket of sitegated
     #[arg(long, value_name = "PATH", default_value = "/run/sitegate/sitegate.sock")]
@@ -61,10 +63,13 @@ struct Site {
 
 impl Site {
     fn open(&self) -> Result<(Tickets, sitegate_api::Client), Fatal> {
-        let text = fs::read(&self.tickets)
-            .map_err(|error| format!("cannot read {}: {error}", self.tickets.display()))?;
-        Ok((serde_json::from_slice(&text)?, sitegate_api::Client::unix(&self.socket)))
+        Ok((read(&self.tickets)?, sitegate_api::Client::unix(&self.socket)))
     }
+}
+
+fn read<T: serde::de::DeserializeOwned>(file: &Path) -> Result<T, Fatal> {
+    let text = fs::read(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+    Ok(serde_json::from_slice(&text)?)
 }
 
 /// Runs the program. `version` is for `--version`.
@@ -88,13 +93,19 @@ async fn run(site: &Site, fence_socket: Option<&Path>) -> Result<(), Fatal> {
     let cluster = kube::Client::try_default().await?;
     let (tickets, member) = site.open()?;
     let tickets = Arc::new(tickets);
+    let drivers = site.tickets.with_file_name("drivers.json");
+    // During an upgrade, the image may be newer than the chart.
+    let declared: Arc<Declared> = Arc::new(if drivers.exists() { read(&drivers)? } else { Declared::new() });
     let (known, tenures) = watch::channel(None);
     let namespaces: BTreeSet<&String> = tickets.values().flatten().collect();
     let (failed, outage) = watch::channel(None);
     for namespace in namespaces {
-        let cluster = cluster.clone();
-        let tickets = Arc::clone(&tickets);
-        tokio::spawn(pods::tend(cluster, namespace.clone(), tickets, tenures.clone(), outage.clone()));
+        let storage = Storage {
+            cluster: cluster.clone(),
+            namespace: namespace.clone(),
+            declared: Arc::clone(&declared),
+        };
+        tokio::spawn(pods::tend(storage, Arc::clone(&tickets), tenures.clone(), outage.clone()));
     }
     tokio::spawn(seat::note_store(cluster.clone()));
     if let Some(socket) = fence_socket {

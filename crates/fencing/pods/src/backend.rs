@@ -52,7 +52,7 @@ impl Backend for KubernetesBackend {
                 let hook = hook.clone();
                 let ticket = attempt.resource.clone();
                 let (left, mounted) =
-                    aside(move || Ok((populated(&hook, &ticket)?, first_mounted(&hook.unmounted)?))).await?;
+                    aside(move || Ok((populated(&hook, &ticket)?, first_mounted(&hook)?))).await?;
                 // Kubelet needs a moment to unmount. A mount that stays is left to the fence.
                 if left.is_empty() && (mounted.is_none() || Instant::now() >= until) {
                     return Ok(());
@@ -78,7 +78,7 @@ impl Backend for KubernetesBackend {
         let fencing = aside(move || {
             let count =
                 fence(&volumes(&level), || Groups::find(&level.cgroup_dir), &attempt.resource, until)?;
-            await_unmounted(&level.unmounted, until).map(|()| count)
+            await_unmounted(&level, until).map(|()| count)
         });
         Box::pin(async {
             Ok(format!(
@@ -90,8 +90,7 @@ impl Backend for KubernetesBackend {
 
     fn test(&self, level: &Kubernetes, attempt: Attempt) -> BoxFuture<Found> {
         let level = level.clone();
-        let testing =
-            aside(move || first_mounted(&level.unmounted).and_then(|_| populated(&level, &attempt.resource)));
+        let testing = aside(move || first_mounted(&level).and_then(|_| populated(&level, &attempt.resource)));
         Box::pin(async {
             found(
                 testing

@@ -32,7 +32,9 @@ pub enum Error {
     #[error("{0} is still mounted on the node")]
     Mounted(String),
     /// Process 1 is the pod's own.
-    #[error("`unmounted` needs a node pod with hostPID, which it has only if a plan has a `reboot` level")]
+    #[error(
+        "`shared-drivers` and `unmounted` need a node pod with hostPID, which it has only if a plan has a `reboot` level"
+    )]
     NoHostProcesses,
     /// The pods with these UIDs still have processes.
     #[error("processes are left in the pods {0}")]

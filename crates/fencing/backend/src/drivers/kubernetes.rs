@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use sitegate_host::diagnostic::{Rejected, Spanned};
 
 use crate::{Descriptor, HookSyntax, Keys, Reported, Settings};
@@ -34,6 +35,39 @@ pub struct Kubernetes {
     pub cgroup_dir: PathBuf,
     /// The level succeeds only once the node has nothing mounted in these directories.
     pub unmounted: Vec<PathBuf>,
+    /// The drivers that the pods' persistent volumes may have.
+    pub drivers: VolumeDrivers,
+}
+
+/// The declared drivers of persistent volumes. Each is a CSI driver, a provisioner, or a kind of volume such as `nfs`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeDrivers {
+    /// Those whose volumes no other site mounts.
+    pub local: Vec<String>,
+    /// Those whose volumes must be unmounted before the level succeeds.
+    pub shared: Vec<String>,
+}
+
+/// The kinds of volume that can be shared without CSI, each with the name of kubelet's directories for it.
+pub const SHAREABLE_KINDS: [(&str, &str); 6] = [
+    ("local", "local-volume"),
+    ("nfs", "nfs"),
+    ("iscsi", "iscsi"),
+    ("fc", "fc"),
+    ("rbd", "rbd"),
+    ("cephfs", "cephfs"),
+];
+
+impl Kubernetes {
+    /// The drivers whose pods may start. A directory in `unmounted` declares the driver after which it is named.
+    #[must_use]
+    pub fn declared(&self) -> VolumeDrivers {
+        let mut declared = self.drivers.clone();
+        declared
+            .local
+            .extend(self.unmounted.iter().filter_map(|it| Some(it.file_name()?.to_str()?.to_owned())));
+        declared
+    }
 }
 
 impl Default for Kubernetes {
@@ -43,6 +77,7 @@ impl Default for Kubernetes {
             directory: DIRECTORY_DEFAULT.into(),
             cgroup_dir: CGROUP_DIR_DEFAULT.into(),
             unmounted: Vec::new(),
+            drivers: VolumeDrivers::default(),
         }
     }
 }
@@ -50,8 +85,11 @@ impl Default for Kubernetes {
 impl Settings for Kubernetes {
     const DESCRIPTOR: Descriptor = Descriptor {
         hook: Some(HookSyntax { key: "kubernetes", example: "true" }),
-        public_keys: "kubernetes namespaces directory cgroup-dir unmounted",
-        ..Descriptor::new("kubernetes", &["namespaces", "directory", "cgroup-dir", "unmounted"])
+        public_keys: "kubernetes namespaces directory cgroup-dir unmounted local-drivers shared-drivers",
+        ..Descriptor::new(
+            "kubernetes",
+            &["namespaces", "directory", "cgroup-dir", "unmounted", "local-drivers", "shared-drivers"],
+        )
     };
 
     fn level(keys: &mut Keys<'_>, within: Option<Duration>) -> Result<(Self, Duration), Reported> {
@@ -75,6 +113,20 @@ impl Settings for Kubernetes {
             }
             level.unmounted.push(written.into_inner());
         }
+        let mut names =
+            |key| Ok::<_, Reported>(keys.list::<String>(key)?.map(Spanned::into_inner).unwrap_or_default());
+        let (local, shared) = (names("local-drivers")?, names("shared-drivers")?);
+        if let Some(both) = shared.iter().find(|it| local.iter().any(|other| other.get_ref() == it.get_ref()))
+        {
+            return Err(keys.problem(
+                both.span(),
+                "this driver is in `local-drivers` too",
+                "if any of its volumes is shared, list it only here",
+            ));
+        }
+        let [local, shared] =
+            [local, shared].map(|names| names.into_iter().map(Spanned::into_inner).collect());
+        level.drivers = VolumeDrivers { local, shared };
         level.directory = keys.path("directory")?.unwrap_or(level.directory);
         level.cgroup_dir = keys.path("cgroup-dir")?.unwrap_or(level.cgroup_dir);
         Ok((level, within))

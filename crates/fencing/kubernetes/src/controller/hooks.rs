@@ -10,6 +10,8 @@ use k8s_openapi::api::authorization::v1::SelfSubjectAccessReview;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::{ListParams, PostParams};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::json;
 use sitegate_backend::drivers::kubernetes::TICKET_KEY;
 use sitegate_host::causes::with_causes;
@@ -25,6 +27,9 @@ use crate::program::{Fatal, NotRunning};
 pub(super) const SHARED: &str = "/run/sitegate-controller";
 /// The file that lists why each ticket's pods could not start. It is rewritten after each check.
 const OBSTACLES: &str = "obstacles.json";
+/// The extensions of each namespace's files.
+const STUCK: &str = "stuck";
+const UNDECLARED: &str = "undeclared";
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 const VALID_FOR: Duration = Duration::from_secs(7);
 
@@ -53,7 +58,7 @@ pub(super) fn ready() -> Result<(), Fatal> {
     let mut obstacles: BTreeMap<String, String> = serde_json::from_slice(&fs::read(shared(OBSTACLES))?)?;
     let stuck = is_stuck()?
         .then(|| "the old pods are not replaced yet; check their nodes and the control plane".into());
-    let obstacle = obstacles.remove(&asked_ticket()).or(stuck);
+    let obstacle = obstacles.remove(&asked_ticket()).or(reports(UNDECLARED)?.pop()).or(stuck);
     obstacle.map_or(Ok(()), |why| Err(format!("no pod could start: {why}").into()))
 }
 
@@ -64,26 +69,40 @@ pub(super) fn status() -> Result<(), Fatal> {
         return Err(NotRunning("this site does not hold the ticket").into());
     }
     if is_stuck()? {
-        return Err(
-            NotRunning("its pods stay gated or unscheduled; check the API server and the scheduler").into()
-        );
+        let why = "its pods stay gated or unscheduled; check the controller's log, the API server and the scheduler";
+        return Err(NotRunning(why).into());
     }
     Ok(())
 }
 
 /// Whether the ticket's pods are stuck in every namespace in which it has any.
 fn is_stuck() -> Result<bool, Fatal> {
+    Ok(reports(STUCK)?.into_iter().min() == Some(true))
+}
+
+/// What the namespaces' files with this `extension` say about the ticket.
+fn reports<T: DeserializeOwned>(extension: &str) -> Result<Vec<T>, Fatal> {
     let files = fs::read_dir(SHARED)?
         .flatten()
         .map(|entry| entry.path())
-        .filter(|it| it.extension() == Some("stuck".as_ref()));
-    let read =
-        |file: PathBuf| serde_json::from_slice::<Stuck>(&fs::read(file).ok()?).ok()?.remove(&asked_ticket());
-    Ok(files.filter_map(read).min() == Some(true))
+        .filter(|it| it.extension() == Some(extension.as_ref()));
+    let read = |file: PathBuf| {
+        serde_json::from_slice::<BTreeMap<String, T>>(&fs::read(file).ok()?).ok()?.remove(&asked_ticket())
+    };
+    Ok(files.filter_map(read).collect())
 }
 
 pub(super) fn report_stuck(namespace: &str, stuck: &Stuck) -> Result<(), Fatal> {
-    Ok(replace_with_mode(&shared(&format!("{namespace}.stuck")), &serde_json::to_vec(stuck)?, PUBLIC_FILE)?)
+    report(&format!("{namespace}.{STUCK}"), stuck)
+}
+
+/// Records, by ticket, why a volume keeps one of its pods gated.
+pub(super) fn report_undeclared(namespace: &str, obstacles: &BTreeMap<String, String>) -> Result<(), Fatal> {
+    report(&format!("{namespace}.{UNDECLARED}"), obstacles)
+}
+
+fn report(file: &str, by_ticket: &impl Serialize) -> Result<(), Fatal> {
+    Ok(replace_with_mode(&shared(file), &serde_json::to_vec(by_ticket)?, PUBLIC_FILE)?)
 }
 
 pub(super) async fn keep_ready(cluster: &kube::Client, tickets: &Tickets, outage: watch::Sender<Outage>) {
@@ -101,9 +120,7 @@ pub(super) async fn keep_ready(cluster: &kube::Client, tickets: &Tickets, outage
             .iter()
             .filter_map(|(ticket, its)| Some((ticket, its.iter().find_map(|it| broken.get(it))?)))
             .collect();
-        let write =
-            || Ok(replace_with_mode(&shared(OBSTACLES), &serde_json::to_vec(&obstacles)?, PUBLIC_FILE)?);
-        trouble.note(write());
+        trouble.note(report(OBSTACLES, &obstacles));
         sleep(LOOK_EVERY).await;
     }
 }

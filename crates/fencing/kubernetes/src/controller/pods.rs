@@ -19,6 +19,7 @@ use tracing::info;
 
 use super::hooks::{Outage, Stuck, report_stuck};
 use super::revisions::{self, Outdated, Owner};
+use super::storage::{Storage, Volume, Waiting};
 use super::tenures::{Tenure, Tenures, Tickets};
 use super::trouble::{Trouble, request};
 use crate::program::Fatal;
@@ -50,6 +51,7 @@ struct Known {
     /// Whether a scheduler has placed the pod, or has tried to.
     is_seen: bool,
     owner: Option<Owner>,
+    volumes: Vec<Volume>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,6 +77,7 @@ impl Known {
             is_seen: conditions
                 .any(|it| it.type_ == "PodScheduled" && it.reason.as_deref() != Some("SchedulingGated")),
             owner: Owner::of(pod),
+            volumes: Volume::all_of(pod),
         })
     }
 
@@ -107,12 +110,14 @@ struct Namespace {
 }
 
 pub(super) async fn tend(
-    cluster: kube::Client,
-    name: String,
+    storage: Storage,
     tickets: Arc<Tickets>,
     mut tenures: watch::Receiver<Tenures>,
     mut outage: watch::Receiver<Outage>,
 ) {
+    let Storage { cluster, namespace: name, .. } = storage.clone();
+    let (waiting, reviewed) = watch::channel(Waiting::new());
+    tokio::spawn(storage.clone().keep_reviewed(reviewed));
     let api = Api::<Pod>::namespaced(cluster.clone(), &name);
     let mut events = pin!(watcher(api.clone(), watcher::Config::default().labels(TICKET_KEY)));
     let mut known = Namespace::default();
@@ -149,6 +154,8 @@ pub(super) async fn tend(
             here.retain(|ticket, _| tickets.get(ticket).is_some_and(|allowed| allowed.contains(&name)));
             known.note(here);
         }
+        let volumes = known.waiting_volumes();
+        waiting.send_if_modified(|before| std::mem::replace(before, volumes.clone()) != volumes);
         let stuck = known.stuck(*outage.borrow());
         if reported.as_ref() != Some(&stuck) {
             reported = reporting.note(report_stuck(&name, &stuck).map(|()| stuck));
@@ -158,7 +165,7 @@ pub(super) async fn tend(
             let action = known.action(pod, *here.get(&pod.ticket)?)?;
             handled
                 .insert(pod.uid.clone())
-                .then(|| carry_out(api.clone(), name.clone(), pod.uid.clone(), action))
+                .then(|| carry_out(api.clone(), storage.clone(), name.clone(), pod.clone(), action))
         };
         let actions: Vec<_> = known.pods.iter().filter_map(action).collect();
         known.outdated.replaceable.clear();
@@ -225,6 +232,11 @@ impl Namespace {
             .collect()
     }
 
+    fn waiting_volumes(&self) -> Waiting {
+        let gated = self.pods.values().filter(|pod| pod.is_gated && !pod.is_deleted);
+        gated.flat_map(|pod| pod.volumes.iter().map(|it| (pod.ticket.clone(), it.clone()))).collect()
+    }
+
     fn stuck(&mut self, outage: Outage) -> Stuck {
         let is_catching_up = outage.is_some_and(|at| at.elapsed() < CATCH_UP_FOR);
         let mut stuck = Stuck::new();
@@ -252,9 +264,19 @@ impl Namespace {
 
 /// Opens a pod's gate or deletes the pod. The UID keeps either action from hitting a later pod of the same
 /// name.
-async fn carry_out(api: Api<Pod>, name: String, uid: String, action: Action) -> Result<(), Fatal> {
+async fn carry_out(
+    api: Api<Pod>,
+    storage: Storage,
+    name: String,
+    pod: Known,
+    action: Action,
+) -> Result<(), Fatal> {
+    let Known { uid, ticket, volumes, .. } = pod;
     match action {
         Action::Ungate(token) => {
+            for volume in &volumes {
+                storage.admit(&ticket, volume).await?;
+            }
             let patch = json!({
                 "metadata": { "uid": uid, "annotations": { TOKEN_KEY: token.to_string() } },
                 "spec": { "schedulingGates": [{ "name": TICKET_KEY, "$patch": "delete" }] },

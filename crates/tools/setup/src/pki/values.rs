@@ -22,7 +22,7 @@ pub(super) fn text(
 ) -> Result<String, ConfigError> {
     sitegate_site::check_deputy_file(deputy)?;
     let plans = sitegate_backend::config::parse(fenced, &sitegate_backend::drivers::registry())?;
-    let mut tickets = BTreeMap::new();
+    let (mut tickets, mut drivers) = (BTreeMap::new(), BTreeMap::new());
     for (ticket, resource) in plans.resources.iter().filter(|(ticket, _)| ticket.as_str() != CANARY) {
         let level: Option<&Kubernetes> = resource.plan.drivers().find_map(Driver::settings);
         let Some(level) = level.filter(|level| !level.namespaces.is_empty()) else {
@@ -32,6 +32,7 @@ pub(super) fn text(
                 .into());
         };
         tickets.insert(ticket.as_str(), &level.namespaces);
+        drivers.insert(ticket.as_str(), level.declared());
     }
     let mut levels = plans.resources.values().flat_map(|resource| resource.plan.drivers());
     let seat_files = [
@@ -42,6 +43,7 @@ pub(super) fn text(
     let generated = json!({
         "site": seat.member.as_str(),
         "tickets": tickets,
+        "drivers": drivers,
         "reboots": levels.any(|level| level.descriptor().effect == Effect::Reboots),
         "watchdog": plans.watchdog.as_ref().map(|watchdog| watchdog.device.to_string_lossy()).unwrap_or_default(),
         "seatFiles": files(seat, seat_files.map(|(name, text)| (name, text.as_deref()))),
