@@ -220,12 +220,15 @@ def customised_mariadb(lab: MariadbLab) -> None:
     for host in lab.sites:
         lab.write(host.name, own, f"[mariadbd]\n{policy}port = 3307\nsync_binlog = 0\nserver_id = 77\nbinlog_do_db = app\n")
         shell(host, r"sed -i 's/ \$MYSQLD_OPTS//' /usr/lib/systemd/system/mariadb.service; systemctl daemon-reload")
-    shell(paris, "cd /etc/mysql; openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost -keyout own.key -out own.pem")
+    certify = "cd /etc/mysql; openssl req -x509 -newkey rsa:2048 -nodes -keyout own.key -out own.pem -subj /CN="
+    shell(paris, f"{certify}localhost")
     shell(paris, rf"chown mysql /etc/mysql/own.*; printf 'ssl_cert = /etc/mysql/own.pem\nssl_key = /etc/mysql/own.key\n' >>{own}")
     expect(lab.do("$", f"{command} --dry-run", 1, "--data-from").count("remove binlog_do_db") == 2, "one list has all obstacles")
     lab.on_each(lab.sites, lambda host: shell(host, f"sed -i /binlog_do_db/d {own}; systemctl restart mariadb"))
+    lab.do("$", f"{command} --data-from paris", 1, "could not verify that server")
+    shell(paris, f"{certify}paris.example.net; systemctl restart mariadb")
     before = state(paris)
-    expect("NOT VERIFY" in lab.do("$", f"{command} --data-from paris", says="lyon standby (in sync)"), "the list names the cost")
+    lab.do("$", f"{command} --data-from paris", says="lyon standby (in sync)")
     shell(lyon, "rm -r /var/lib/mysql/.sitegate/diverged-*")
     expect(ask(lab, paris, "SELECT @@ssl_cert") == "/etc/mysql/own.pem", "the server keeps its certificate")
     trigger = "CREATE OR REPLACE TRIGGER same BEFORE INSERT ON notes FOR EACH ROW SET NEW.note = NEW.note"

@@ -72,7 +72,7 @@ pub(crate) fn plan(plan: &mut Plan<'_>, fenced: &FenceConfig) -> io::Result<()> 
             configured.clone().into_iter().filter(|(name, value)| is_shared(name, value)).collect();
         let data = Data { version: Some(version), ..data(directory, running.as_ref(), &unit)? };
         plan.found(&data, Server::new(directory, options).original_flag(), PRIVATE_FILE);
-        configure(plan, directory, &configured, running.as_ref())?;
+        configure(plan, directory, options, &configured, running.as_ref())?;
         if !plan.is_gated {
             restart(plan, unit, running.is_some())?;
         }
@@ -165,12 +165,13 @@ fn data(directory: &Path, running: Option<&Running>, unit: &str) -> io::Result<D
 fn configure(
     plan: &mut Plan<'_>,
     directory: &Path,
+    options: &Options,
     configured: &Values,
     running: Option<&Running>,
 ) -> io::Result<()> {
     let ([usual, last], certificates) =
         layout().ok_or_else(|| io::Error::other("MariaDB has no directory for settings"))?;
-    let for_tls = tls::certify(plan, certificates, configured, directory)?;
+    let for_tls = tls::certify(plan, certificates, configured, directory, options)?;
     if plan.is_gated {
         return Ok(());
     }

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::{fs, io};
 
+use sitegate_backend::drivers::replica::Options;
 use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_FILE};
 
 use super::server::{Values, as_root};
@@ -31,6 +32,7 @@ pub(super) fn certify(
     directory: &Path,
     configured: &Values,
     data_dir: &Path,
+    options: &Options,
 ) -> io::Result<Vec<String>> {
     let [ca, ca_key, own] = FILES.map(|name| HostFile::of_root(directory.join(name)));
     let has_ca = ca.path.exists() && ca_key.path.exists();
@@ -63,7 +65,8 @@ pub(super) fn certify(
         // The other site is to trust the CA, and not the certificate that this one replaces.
         plan.service().mariadb.iter_mut().for_each(|facts| facts.certificate.clear());
     }
-    trust_peer(plan, directory, &trusted.unwrap_or_default(), authority)?;
+    let is_waived = options.settings.get("ca-file").is_some_and(|it| it == "none");
+    trust_peer(plan, directory, &trusted.unwrap_or_default(), authority, is_waived)?;
     Ok(settings)
 }
 
@@ -97,8 +100,14 @@ fn issue(plan: &mut Plan<'_>, file: HostFile, ca: String, socket: Option<String>
 }
 
 /// Sets `ca-file`, unless the certificates that are `trusted` through `ssl_ca` verify the other server. A server without a
-/// certificate gets one from the `shared` CA.
-fn trust_peer(plan: &mut Plan<'_>, directory: &Path, trusted: &str, shared: &str) -> io::Result<()> {
+/// certificate gets one from the `shared` CA. Only the user can waive the verification.
+fn trust_peer(
+    plan: &mut Plan<'_>,
+    directory: &Path,
+    trusted: &str,
+    shared: &str,
+    is_waived: bool,
+) -> io::Result<()> {
     let found =
         plan.peers().find_map(|site| Some((site, site.facts.services.get(&plan.ticket)?.mariadb.as_ref()?)));
     let Some((peer, MariadbFacts { certificate, authority, .. })) = found else { return Ok(()) };
@@ -134,11 +143,10 @@ fn trust_peer(plan: &mut Plan<'_>, directory: &Path, trusted: &str, shared: &str
             text.to_owned(),
             PUBLIC_FILE,
         )?;
-    } else {
-        plan.set_key("ca-file", &"none");
-        plan.note(format!(
-            "MariaDB's certificate at {} is not valid for {host}, or its CA is unknown. Replication from there is encrypted, but does \
-             NOT VERIFY the server; see `ca-file` in docs/mariadb.md",
+    } else if !is_waived {
+        plan.obstacle(format!(
+            "MariaDB's certificate at {} is not valid for {host}, or its CA is unknown, so this site could not verify that server. Add \
+             the address to the certificate, and set ssl_ca; or remove ssl_cert there, and sitegate issues one",
             peer.name
         ));
     }
