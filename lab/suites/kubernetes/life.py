@@ -97,7 +97,8 @@ def undeclared_volume(lab: KubernetesLab) -> None:
             {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "notes", "namespace": "shop"}, "spec": claim},
             notes,
         )
-    until("health names the driver", lambda: 'add "local" to' in lab.tiebreak.out("sitegate", "status", check=False), 2 * PATIENCE_S)
+    dry_run = "sitegate move shop --to lyon --dry-run 2>&1"
+    until("a dry run names the driver", lambda: 'add "local" to' in lab.tiebreak.out("sh", "-c", dry_run, check=False), PATIENCE_S)
     lab.do("root@tiebreak#", "sitegate move shop --to lyon", 1, "shop/notes")
     lab.expect_to_stay(FAILOVER_AFTER_S, shop=BOTH)
     expect(lab.paris.get("pods", "--namespace=shop", "--selector=app=notes")[0]["spec"]["schedulingGates"], "the pod waits")
