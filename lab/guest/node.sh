@@ -28,6 +28,7 @@ if id postgres >/dev/null 2>&1; then install -d -o postgres -g postgres /run/pos
 cp "$lab/ocf_writer.sh" /usr/lib/ocf/resource.d/lab/Writer
 cp "$lab/fence_lab.sh" /usr/sbin/fence_lab
 cp "$lab/../../conf/pacemaker/site" /usr/lib/ocf/resource.d/sitegate/site
+install -D "$lab/node_systemctl.sh" /run/for-deputy/systemctl
 {
     echo "totem {
         version: 2

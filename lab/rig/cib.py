@@ -51,6 +51,21 @@ def shop(site: str, slow_s: int, role: str = "Started") -> str:
     return f'<group id="shop">{meta}{writer("mydb", "db", site)}{delay("web", 0, 0)}</group>{report}'
 
 
+def on_disk(ticket: str, site: str) -> tuple[str, str]:
+    """The resources and constraints of a geo cluster as the guides build it. Only the promotion of the disk needs the ticket."""
+    disk = primitive("disk", "pacemaker:Stateful", {}, ("Promoted", "Unpromoted"), 240)
+    disk = disk.replace("<operations>", '<operations><op id="disk-demote" name="demote" interval="0" timeout="90s"/>')
+    resources = (
+        f'<clone id="disk-clone">{pairs("meta_attributes", "disk-clone", {"promotable": "true"})}{disk}</clone>'
+        f'<group id="served">{primitive("fs", "pacemaker:Dummy", {}, timeout_s=90)}{writer("mydb", ticket, site, timeout_s=120)}</group>'
+    )
+    return resources, (
+        f'<rsc_ticket id="disk-needs-{ticket}" ticket="{ticket}" rsc="disk-clone" rsc-role="Promoted" loss-policy="demote"/>'
+        '<rsc_order id="served-after-disk" first="disk-clone" first-action="promote" then="served" then-action="start"/>'
+        '<rsc_colocation id="served-with-disk" rsc="served" with-rsc="disk-clone" with-rsc-role="Promoted" score="INFINITY"/>'
+    )
+
+
 def cib(site: str, slow_s: int) -> str:
     gates = constraints("shop", "Started", "stop") + constraints("ledger-clone", "Promoted", "demote")
     return with_stonith(shop(site, slow_s) + ledger("db", site), gates)

@@ -53,7 +53,17 @@ class Host(systemd.Machine):
         # Container images forbid packages to restart daemons, and real hosts do not.
         self.put("/usr/sbin/policy-rc.d", "#!/bin/sh\n", 0o755)
 
+    def mask_sbd(self) -> None:
+        """If this machine has sbd, a host that inherits it would open the real watchdog."""
+        units = self.disk / "upper/etc/systemd/system"
+        if not (units / "sbd.service").is_symlink():
+            (units / "sbd.service").symlink_to("/dev/null")
+            for unit in ("corosync", "pacemaker"):
+                (requires := units / f"{unit}.service.requires").mkdir(exist_ok=True)
+                os.setxattr(requires, "trusted.overlay.opaque", b"y")
+
     def boot(self) -> None:
+        self.mask_sbd()
         self.cgroup.mkdir(exist_ok=True)
         into = ["sh", "-c", 'echo $$ >"$0/cgroup.procs" && exec "$@"']
         into_cgroup = [word for group in (self.cgroup, *self.more_cgroups) for word in (*into, str(group))]

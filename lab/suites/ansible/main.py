@@ -16,7 +16,7 @@ from lab.rig.machine import until
 from lab.rig.text import replaced
 from lab.suites.ansible.keys import expect_only_own_keys
 from lab.suites.ansible.lab import AnsibleLab
-from lab.suites.pacemaker.stops import corosync_conf
+from lab.rig.corosync import corosync_conf
 
 DAEMONS = ("sitegate-fenced", "sitegate-deputy", "sitegated", "sitegate-arbitrator")
 ARBITRATOR = {"sitegate_role": "arbitrator"}

@@ -9,7 +9,7 @@ from lab.rig.machine import until
 from lab.rig.network import Network
 from lab.rig.page import Page
 from lab.rig.text import replaced, substituted
-from lab.suites.pacemaker.stops import corosync_conf
+from lab.rig.corosync import corosync_conf
 
 CLUSTERS = Page(ROOT / "docs/clusters.md")
 NODES = ("a", "b")

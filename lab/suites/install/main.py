@@ -24,7 +24,7 @@ from lab.suites.install.outages import Outages, put_state_on_a_disk
 from lab.suites.install.servers import Gated
 from lab.suites.install.team import team
 from lab.suites.install.workstation import day_two, lost_workstation
-from lab.suites.pacemaker.stops import corosync_conf
+from lab.rig.corosync import corosync_conf
 from lab.suites.systemd.cases import SERVERS, Server
 from lab.suites.workloads.postgres.lab import PostgresLab
 

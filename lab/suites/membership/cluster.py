@@ -10,7 +10,7 @@ from lab.rig.network import address, run
 from lab.rig.pacemaker_node import PacemakerNode
 from lab.rig.text import replaced
 from lab.suites.membership.lab import with_verify
-from lab.suites.pacemaker.lab import COMMAND_S_MAX, TICKET, PacemakerLab
+from lab.suites.pacemaker.lab import COMMAND_S_MAX, TICKET, PacemakerLab, switch_role
 from lab.suites.pacemaker.scenarios import kept, time_the_move
 
 
@@ -61,7 +61,7 @@ def change_active_node(lab: PacemakerLab) -> None:
     lab.hold(lab.times.expire_s)
     lab.expect_at("paris")
     token = lab.last().token
-    other.must("crm_resource", "--ban", "--promoted", "--resource", "c_seat", "--node", other.name)
+    switch_role(other, on=False)
     time_the_move(lab, seat)
     kept(lab, token)
     expect_changed(lab)

@@ -1,6 +1,7 @@
 """Two sites that are real Pacemaker clusters, paris of two nodes and lyon of one or two, and one arbitrator or two, with what the scenarios of pacemaker_scenarios.py need."""
 
 import json
+import os
 import shutil
 import signal
 import subprocess
@@ -17,7 +18,9 @@ from lab.rig.network import Network, address, run as must
 from lab.rig.pacemaker_node import PacemakerNode
 from lab.rig.times import ms
 
-TICKET, RESOURCE, SEAT = "db", "r_db", "r_seat"
+TICKET, RESOURCE = "db", "r_db"
+# It switches the active role off on a node.
+NOT_ACTIVE = "/run/sitegate/not-active"
 # Never granted by sitegate.
 SPARE = "spare"
 SITES = {"paris": ("paris1", "paris2"), "lyon": ("lyon1", "lyon2")}
@@ -145,22 +148,11 @@ class PacemakerLab:
             node.must("ln", "-sfn", directory, "/etc/sitegate")
             node.order("sitegate-fenced", [self.program("sitegate-fenced"), "--config", directory / "fenced.toml"])
             if self.is_cluster(site):
-                node.order("sitegate-deputy", [self.program("sitegate-deputy"), "--config", directory])
+                for_unit = [f"PATH=/run/for-deputy:{os.environ['PATH']}", f"LAB_SITEGATED={self.program('sitegated')}",
+                            f"LAB_SITEGATED_LOG={node.directory.parent / node.name}.sitegated.log"]
+                node.order("sitegate-deputy", ["env", *for_unit, self.program("sitegate-deputy"), "--config", directory])
             else:
                 node.order("sitegated", [self.program("sitegated"), "--config", directory])
-        if self.is_cluster(site):
-            self.configure_seat(site)
-
-    def configure_seat(self, site):
-        parameters = {"socket": "/run/sitegate/member.sock", "programs": self.options.programs}
-        pairs = "".join(f'<nvpair id="s-{name}" name="{name}" value="{value}"/>' for name, value in parameters.items())
-        self.clusters[site][0].must("cibadmin", "--modify", "--allow-create", "--scope", "resources", "--xml-text", (
-            '<resources><clone id="c_seat"><meta_attributes id="c-m"><nvpair id="c-m-p" name="promotable" value="true"/>'
-            '<nvpair id="c-m-n" name="notify" value="true"/></meta_attributes>'
-            f'<primitive id="{SEAT}" class="ocf" provider="sitegate" type="site"><instance_attributes id="s">{pairs}</instance_attributes><operations>'
-            '<op id="s-p" name="monitor" interval="2s" timeout="10s" role="Promoted"/>'
-            '<op id="s-u" name="monitor" interval="3s" timeout="10s" role="Unpromoted"/>'
-            '</operations></primitive></clone></resources>'))
 
     def fenced_toml(self, site):
         """The same on all nodes."""
@@ -169,7 +161,7 @@ class PacemakerLab:
         text = (f'site = "{site}"\nstate-dir = "fenced-state"\nkill-within = "200ms"\ncontainment = "tree"\n'
                 f'concurrency = {len(self.idle) + 2}\n')
         if len(nodes) > 1:
-            text += f'\n[pacemaker]\nnodes = {json.dumps(nodes)}\n'
+            text += f'\n[pacemaker]\nnodes = {json.dumps(nodes)}\nchoose-active = true\n'
         ticket, level = f"ticket-{TICKET}", f'driver = "pacemaker", within = "{self.level_s:.0f}s", ticket = '
         text += (f'\n[resource.{TICKET}]\nlast-level-may-fail = true\n'
                  f'start = {{ pacemaker = "{ticket}", within = "20s" }}\nstop = {{ pacemaker = "{ticket}", within = "20s" }}\n'
@@ -328,18 +320,25 @@ class PacemakerLab:
             for node in self.clusters[site]:
                 node.must("ln", "-sfn", self.ground / node.name, "/etc/sitegate")
                 node.up()
-            if self.is_cluster(site):
-                self.configure_seat(site)
 
     def end_daemon(self, site):
-        """For good: Pacemaker does not start it again."""
+        """For good: no node starts it again."""
         seat = self.seat(site)
-        seat.must("crm_resource", "--resource", SEAT, "--meta", "--set-parameter", "is-managed", "--parameter-value", "false")
-        seat.signal_all("sitegated", signal.SIGKILL)
+        for node in self.clusters[site]:
+            if node.init and node is not seat:
+                switch_role(node, on=False)
+        crash(seat)
 
     def begin_daemon(self, site):
-        node = self.seat(site)
-        # Pacemaker 3 fails to delete a parameter that is not set.
-        if node.cib().find(".//clone[@id='c_seat']//nvpair[@name='is-managed']") is not None:
-            node.must("crm_resource", "--resource", SEAT, "--meta", "--delete-parameter", "is-managed")
-        until("Pacemaker has forgotten its end", lambda: node.answers("crm_resource", "--resource", SEAT, "--refresh"), 2 * COMMAND_S_MAX)
+        for node in self.clusters[site]:
+            if node.init:
+                switch_role(node, on=True)
+
+
+def switch_role(node, on):
+    node.must("sh", "-c", f"rm -f {NOT_ACTIVE}" if on else f"mkdir -p /run/sitegate && touch {NOT_ACTIVE}")
+
+
+def crash(node):
+    """`sitegated` dies, and is not started again on this node."""
+    node.must("sh", "-c", f"touch {NOT_ACTIVE} && rm -f /run/sitegated.wanted && pkill -KILL --exact sitegated || true")

@@ -1,6 +1,6 @@
 """`--suite pacemaker`: sites that are real Pacemaker clusters, paris of two nodes and lyon of one, and an arbitrator or two.
 
-At paris Pacemaker runs `sitegated` on one of the nodes, the seat; at lyon there is only one. What a ticket gates is a resource of Pacemaker that writes to the shared file, from which
+At paris the deputies run `sitegated` on one of the nodes, the seat; at lyon there is only one. What a ticket gates is a resource of Pacemaker that writes to the shared file, from which
 overlaps are judged, and never from what a daemon or a CIB says. Each scenario begins and ends with the ticket at paris.
 """
 

@@ -10,7 +10,7 @@ from lab import GUEST
 from lab.rig.machine import until
 from lab.rig.network import address, mac
 from lab.rig.text import replaced
-from lab.suites.pacemaker.lab import COMMAND_S_MAX, RESOURCE, SPARE, TICKET
+from lab.suites.pacemaker.lab import COMMAND_S_MAX, RESOURCE, SPARE, TICKET, crash, switch_role
 
 # The CIB's `expires`, and with it what the ticket gates, is brought up to date within this.
 RENEWED_S = 15
@@ -68,9 +68,11 @@ def sites_dead(lab):
 
 
 def daemon_frozen(lab):
-    """`sitegated` hangs. Pacemaker ends it and starts it again, here or on the other node; whether that is in time or not, nothing runs twice."""
-    lab.seat("paris").signal_all("sitegated", signal.SIGSTOP)
-    lab.hold(lab.bound_s)
+    """`sitegated` hangs, and nothing kills it before its lease has ended."""
+    seat = lab.seat("paris")
+    seat.signal_all("sitegated", signal.SIGSTOP)
+    lab.expect_at("lyon")
+    seat.signal_all("sitegated", signal.SIGCONT)
     settle(lab)
 
 
@@ -91,18 +93,13 @@ def without_quorum(lab):
 
 def seats_dead(lab):
     """With `--both`. The arbitrator is away while the ticket is granted, and then both nodes with `sitegated` die: nobody is left that knows of the grant. So nobody votes, and the nodes
-    that are left take the ticket away at their deadline. When the dead ones are back, their operators vouch for their disks."""
+    that are left take the ticket away at their deadline."""
     both_seats_forget(lab, lambda old: old.power_off())
 
 
 def seats_crashed(lab):
-    """The same, but only `sitegated` dies, and Pacemaker starts it elsewhere: the nodes that know of the grant go on, and so does what the ticket gates, until the deadline."""
+    """The same, but only `sitegated` dies: the nodes that know of the grant go on, and so does what the ticket gates, until the deadline."""
     both_seats_forget(lab, crash)
-
-
-def crash(old):
-    old.must("crm_resource", "--ban", "--promoted", "--resource", "c_seat", "--node", old.name)
-    old.signal_all("sitegated", signal.SIGKILL)
 
 
 def both_seats_forget(lab, end):
@@ -115,33 +112,19 @@ def both_seats_forget(lab, end):
     for old, _ in seats.values():
         end(old)
     lab.network.heal("away")
-    until("the others are seats", lambda: all(new.has("sitegated") for _, new in seats.values()), COMMAND_S_MAX)
     lab.expect_nothing_runs(lab.bound_s + COMMAND_S_MAX)
     lab.hold(lab.bound_s)
     if any(lab.is_well(site) for site, (_, new) in seats.items() if new.init):
         raise RuntimeError("a site votes that has forgotten")
     for site, (old, new) in seats.items():
-        return_to(lab, site, old, new)
-    until("both vote", lambda: all(map(lab.is_well, lab.clusters)), COMMAND_S_MAX)
-    for _, new in seats.values():
-        new.must("crm_resource", "--clear", "--resource", "c_seat")
+        if not new.init:
+            # Without stonith its cluster could not prove that nothing ran on the dead one, and it had to end itself.
+            lab.boot_all(site)
+        elif not old.init:
+            lab.boot_node(site, old)
+        lab.begin_daemon(site)
+    until("both vote", lambda: all(map(lab.is_well, lab.clusters)), 2 * COMMAND_S_MAX)
     settle(lab)
-
-
-def return_to(lab, site, old, new):
-    """Has the node that was the seat before be it again, as whoever has the newest disk."""
-    if not new.init:
-        # Without stonith its cluster could not prove that nothing ran on the dead one, and it had to end itself.
-        lab.boot_all(site)
-    elif not old.init:
-        lab.boot_node(site, old)
-    new.must("crm_resource", "--clear", "--resource", "c_seat")
-    new.must("crm_resource", "--ban", "--promoted", "--resource", "c_seat", "--node", new.name)
-    until(f"{old.name} is the seat again", lambda: old.has("sitegated"), COMMAND_S_MAX)
-    # It finds out that its member has lived elsewhere since, and must not be started again before somebody vouches for its disk.
-    lab.end_daemon(site)
-    lab.log("vouched", said=old.must(lab.program("sitegate"), "site", "vouch", "--newest-disk"))
-    lab.begin_daemon(site)
 
 
 def passive_node_dead(lab):
@@ -150,7 +133,7 @@ def passive_node_dead(lab):
 
 
 def seat_dead(lab):
-    """The node with `sitegated` dies: Pacemaker starts it on the other one, which goes on under the same token."""
+    """The node with `sitegated` dies: the deputy starts it on the other one, which goes on under the same token."""
     seat, other = lab.seat("paris"), lab.other("paris")
     node_dead(lab, seat, lambda: time_the_move(lab, other))
 
@@ -521,13 +504,13 @@ def seat_moved(lab):
     """The seat moves in order while the other site is down: it takes its store along, and needs nobody to tell it what it has forgotten."""
     token, seat, other = lab.last().token, lab.seat("paris"), lab.other("paris")
     power_off(lab, "lyon")
-    seat.must("crm_resource", "--ban", "--promoted", "--resource", "c_seat", "--node", seat.name)
+    switch_role(seat, on=False)
     time_the_move(lab, other)
     lab.hold(2 * lab.times.expire_s)
     kept(lab, token)
-    other.must("crm_resource", "--clear", "--resource", "c_seat")
+    switch_role(seat, on=True)
     # Back again, by the command for it.
-    lab.log("taken", said=seat.must(lab.program("sitegate"), "site", "take"))
+    until("it takes the role", lambda: seat.run(lab.program("sitegate"), "site", "take").returncode == 0, COMMAND_S_MAX)
     kept(lab, token)
     lab.boot_again("lyon")
 

@@ -1,6 +1,6 @@
 """Scenarios of `--suite pacemaker` that need systemd and `pcs`: Pacemaker is stopped, or a node shuts down.
 
-paris is a cluster of two nodes, in which Pacemaker runs `sitegated`; lyon is a cluster of one. The last fence level is `reboot`. Each
+paris is a cluster of two nodes; lyon is a cluster of one. The last fence level is `reboot`. Each
 scenario begins and ends with the ticket at paris.
 """
 
@@ -10,14 +10,14 @@ from pathlib import Path
 from typing import Any
 
 from lab import GUEST
+from lab.rig.corosync import corosync_conf
 from lab.rig.hosts import PATIENCE_S, Host, HostsLab, Say, start
 from lab.rig.machine import until
-from lab.rig.network import address
 from lab.rig.times import Times
 from lab.suite import HOST_NEEDS, has_programs
 
 NEEDS = {"pcs": "pcs", **HOST_NEEDS}
-# A lease in which Pacemaker moves sitegated to the other node, on a busy machine too.
+# A lease in which the active role moves to the other node, on a busy machine too.
 TIMES = Times(1.0, 20.0, 19.0, 3.0)
 FENCED = """kill-within = "200ms"
 [resource.db]
@@ -25,14 +25,7 @@ start = { pacemaker = "db", within = "40s" }
 stop = { pacemaker = "db", within = "40s" }
 fence = [{ driver = "pacemaker", ticket = "db", within = "15s" }, { driver = "reboot", within = "2s" }]
 """
-
-
-def corosync_conf(site: str, nodes: list[Host]) -> str:
-    listed = "".join(f"node {{\nname: {node.name}\nnodeid: {node.place}\nring0_addr: {address(node.place)}\n}}\n" for node in nodes)
-    return (
-        f"totem {{\nversion: 2\ncluster_name: {site}\ntransport: knet\ncrypto_cipher: none\ncrypto_hash: none\n}}\n"
-        f"quorum {{\nprovider: corosync_votequorum\ntwo_node: {int(len(nodes) == 2)}\n}}\nnodelist {{\n{listed}}}\n"
-    )
+ROSTER = '[pacemaker]\nnodes = ["paris1", "paris2"]\nchoose-active = true\n'
 
 
 def set_up(lab: HostsLab) -> None:
@@ -41,7 +34,7 @@ def set_up(lab: HostsLab) -> None:
         node.put("/etc/corosync/corosync.conf", corosync_conf(node.site, lab.nodes(node.site)))
         node.put("/usr/lib/ocf/resource.d/lab/Writer", (GUEST / "ocf_writer.sh").read_text(), 0o755)
         node.put("/etc/systemd/system/pcsd.service.d/lab.conf", (GUEST / "pcsd.conf").read_text())
-        node.put("/etc/sitegate/fenced.toml", FENCED + ('[pacemaker]\nnodes = ["paris1", "paris2"]\n' if node in paris else ""))
+        node.put("/etc/sitegate/fenced.toml", FENCED + ROSTER * (node in paris))
     lab.install("[ticket.db]\n")
     lab.on_each([*paris, lyon], lambda node: node.run("systemctl", "enable", "--now", "corosync", "pacemaker"))
     lab.on_each([paris[0], lyon], configure)
@@ -50,8 +43,6 @@ def set_up(lab: HostsLab) -> None:
     lyon.run("systemctl", "enable", "--now", "sitegate-fenced", "sitegated")
     for node in paris:
         node.run("systemctl", "enable", "--now", "sitegate-fenced", "sitegate-deputy")
-    paris[0].run("pcs", "resource", "create", "sitegate", "ocf:sitegate:site", "promotable")
-    paris[0].run("pcs", "resource", "meta", "sitegate-clone", "notify=true")
     paris[0].run("pcs", "constraint", "location", "mydb", "rule", "score=-INFINITY", "not_defined", "sitegate-ready")
     lab.expect_well()
     lyon.run("sitegate", "grant", "db", "--site", "paris")
@@ -165,7 +156,7 @@ def node_removed(lab: HostsLab) -> None:
 
 
 def nodes_upgraded(lab: HostsLab) -> None:
-    """The package restarts every daemon but the sitegated that Pacemaker runs, and the ticket stays."""
+    """The package restarts every daemon but the sitegated that a deputy runs, and the ticket stays."""
     token, (active, other) = lab.expect_at("paris"), seat_first(lab)
     pid = active.main_pid("sitegated")
     for node in (other, active, lab.hosts["lyon"]):
@@ -175,7 +166,7 @@ def nodes_upgraded(lab: HostsLab) -> None:
             raise RuntimeError(f"the upgrade of {node.name} said: {said}")
         lab.expect_well()
     if active.main_pid("sitegated") != pid:
-        raise RuntimeError("sitegated was restarted behind Pacemaker's back")
+        raise RuntimeError("sitegated was restarted behind its deputy's back")
     expect_kept(lab, token)
 
 
