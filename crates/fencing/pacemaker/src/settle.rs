@@ -52,18 +52,24 @@ impl Settling {
     }
 }
 
-/// Whether `id` has `state` on a live node, and no other node can get it before that one has left it.
+/// Whether `id` has `state` on a live node, and no other node can get it before that one has left it. A start or
+/// promotion that is under way does not count: an election can erase its record, which then looks like a stop.
 fn has_exclusively(view: &View, id: &str, state: GatedState) -> bool {
     let is_live = |name: &str| view.members.iter().any(|it| it.name == name && it.online && !it.unclean);
     let mut histories =
         view.cib.nodes.iter().filter(|node| is_live(&node.name)).flat_map(|node| node.history_of(id));
-    view.cib.exclusive.get(id) == Some(&state) && histories.any(|history| history.state == Some(state))
+    view.cib.exclusive.get(id) == Some(&state)
+        && histories.any(|history| {
+            history.state == Some(state) && !matches!(history.pending.as_deref(), Some("start" | "promote"))
+        })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::fixture::{running, stopped, ticket};
+
+    const STARTED: &str = "operation='start' call-id='5' rc-code='0' op-status='0'";
 
     /// Whether the views prove the stop of `db`. Each letter is a view: `r` runs, `s` stopped, `i` stopped and idle,
     /// `g` runs and is granted, `c` has no history after a cleanup.
@@ -87,5 +93,36 @@ mod tests {
             assert!(!proves(views, true), "{views}");
         }
         assert!(!proves("rs", false));
+    }
+
+    #[test]
+    fn promotion_whose_record_an_election_has_erased_proves_nothing() {
+        let view = |operation: &str| {
+            let node = |name: &str, operation: &str| {
+                format!(
+                    "<node_state uname='{name}' crmd='online' join='member'><lrm_resource id='db'>\
+                     <lrm_rsc_op interval='0' {operation}/></lrm_resource></node_state>"
+                )
+            };
+            let cib = crate::cib::Cib::parse(&format!(
+                "<cib have-quorum='1'><configuration><resources><master id='c'><primitive id='db'/></master></resources><constraints>\
+                 <rsc_ticket ticket='T' rsc='c' rsc-role='Promoted'/></constraints></configuration><status>{}{}\
+                 <tickets><ticket_state id='T' granted='false' last-granted='1'/></tickets></status></cib>",
+                node("paris1", operation),
+                node("paris2", STARTED)
+            ));
+            let mut view = View { cib: cib.unwrap(), busy: Some(String::new()), ..running().0 };
+            view.resources[0].role = "Unpromoted".to_owned();
+            view
+        };
+        let proves = |first: &str| {
+            let (mut settling, gates) = (Settling::default(), Gates::parse("db:promoted"));
+            let mut take = |view| {
+                settling.proves((Instant::now(), Duration::ZERO), &view, (&ticket(), &gates), Scope::Cluster)
+            };
+            !take(view(first)) && take(view(STARTED))
+        };
+        assert!(!proves("operation='promote' call-id='-1' rc-code='193' op-status='-1'"));
+        assert!(proves("operation='demote' call-id='-1' rc-code='193' op-status='-1'"));
     }
 }
