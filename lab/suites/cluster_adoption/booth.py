@@ -72,6 +72,22 @@ def replaced(lab: Clusters) -> None:
     lab.move_and_cut(*HOLDERS)
 
 
+def on_disk(lab: Clusters) -> None:
+    """The server runs on a promoted disk, and is ordered after booth's group. The first import fails, and restores that order."""
+    command = set_up(lab)
+    for site in FLOATING:
+        lab.nodes(site)[0].sh("pcs constraint order booth-booth-group then served id=after-booth && crm_resource --wait")
+    with lab.without_gap(db="paris"):
+        lab.do("$", f"{command} --dry-run", says="would remove booth from the constraint after-booth")
+        lab.do("$", "sed -i.good 's|/bin/true|/bin/false|' booth.conf")
+        lab.do("$", f"{command} || test $? -gt 0", says="all changes are undone", within_s=SLOW_S)
+        expect(all(' id="after-booth"' in it for it in lab.configuration()), "the order is back")
+        lab.do("$", f"mv booth.conf.good booth.conf; {command}", says="disk may take 300 s to stop", within_s=SLOW_S)
+    for site in ("lyon", "paris"):
+        lab.move_to(site)
+        lab.expect_healthy()
+
+
 def moments(command: str) -> list[Moment]:
     """The files are there; booth is being stopped; sitegate has the ticket."""
     signs = [

@@ -14,7 +14,7 @@ from lab.judge.history import read_writes
 from lab.rig.bare_hosts import DESK, InstallLab
 from lab.rig.hosts import PATIENCE_S, Host, Say, expect
 from lab.rig.machine import until
-from lab.suites.maintenance.cib import ledger, shop, with_stonith, writer
+from lab.rig.cib import ledger, on_disk, shop, with_stonith, writer
 from lab.suites.maintenance.sites import LOAD_CIB, Sites
 
 DEFAULT_TIMEOUT_S = 20
@@ -42,6 +42,8 @@ class Clusters(Sites, Bare):
         stopped, unpromoted = ("Started", "Started") if site == "paris" or has_booth else ("Stopped", "Unpromoted")
         if self.options.scenarios == "year":
             return with_stonith(shop(site, self.options.slow, stopped), "")
+        if self.options.scenarios == "booth-disk":
+            return with_stonith(*on_disk("db", site))
         meta = f'<meta_attributes id="mydb-meta"><nvpair id="mydb-role" name="target-role" value="{stopped}"/></meta_attributes>'
         mydb = writer("mydb", "db", site, timeout_s=DEFAULT_TIMEOUT_S).replace("<operations>", f"{meta}<operations>")
         if self.options.scenarios == "members":

@@ -9,11 +9,16 @@ from lab.rig.hosts import Say, chosen, start_parts
 from lab.suites.cluster_adoption import booth, scenarios
 from lab.suites.cluster_adoption.clusters import Clusters
 
-SCENARIOS = scenarios.SCENARIOS | {"booth": booth.replaced, "booth-killed": booth.killed, "booth-power-cut": booth.power_cut}
+SCENARIOS = scenarios.SCENARIOS | {
+    "booth": booth.replaced,
+    "booth-disk": booth.on_disk,
+    "booth-killed": booth.killed,
+    "booth-power-cut": booth.power_cut,
+}
 
 
 def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
-    tickets = ["db"] if options.scenarios == "year" else ["db", "books"]
+    tickets = ["db"] if options.scenarios in ("year", "booth-disk") else ["db", "books"]
     return Clusters(options, ground, say).play(Clusters.set_up, SCENARIOS, tickets)
 
 

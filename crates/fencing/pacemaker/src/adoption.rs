@@ -15,12 +15,15 @@ mod edits;
 mod reading;
 mod store;
 
-use reading::Reading;
 pub use reading::Subject;
+use reading::{Reading, interim};
 use store::Store;
 
 use crate::check::of_cluster;
 use crate::gates::GatedState;
+use crate::service::{Chain, Scheduler};
+use crate::timeouts::slow_start;
+use crate::tools::blocking;
 use crate::view::Resource;
 
 /// How long the nodes may take to report that they keep the deadlines.
@@ -37,7 +40,7 @@ pub struct Description {
     /// The nodes that Pacemaker has fenced, or that have left cleanly.
     #[serde(default)]
     pub down: BTreeSet<String>,
-    /// The longest stop of a gated resource in seconds, and that resource.
+    /// The longest stop of the tickets' services in seconds, and the resource that stops last.
     pub slowest_stop: Option<(u64, String)>,
     /// The longest start that exceeds the default timeout, in seconds, and its resource. No stop begins while it runs.
     pub slow_start: Option<(u64, String)>,
@@ -69,18 +72,37 @@ pub fn describe(subjects: &[Subject]) -> io::Result<Description> {
     let here = store.run("crm_node", &["-n"], "")?.trim().to_owned();
     let addresses =
         ring_addresses(&store.run("corosync-cmapctl", &["nodelist.node."], "").unwrap_or_default());
+    let stop = slowest_stop(subjects)?;
     store.read(|reading| {
         let seconds =
             |(time, id): (Duration, String)| (time.as_secs() + u64::from(time.subsec_nanos() > 0), id);
-        let stops = subjects.iter().map(|it| reading.slowest_stop(it)).collect::<io::Result<Vec<_>>>()?;
         Ok(Description {
             here,
             nodes: reading.nodes().map(|(_, name)| (name.to_owned(), addresses.get(name).cloned())).collect(),
             down: reading.nodes().map(|(_, name)| name.to_owned()).filter(|it| reading.is_down(it)).collect(),
-            slowest_stop: stops.into_iter().flatten().max().map(seconds),
-            slow_start: reading.timeouts.slow_start.clone().map(seconds),
+            slowest_stop: stop.map(seconds),
+            slow_start: slow_start(&reading.index).map(seconds),
         })
     })
+}
+
+/// How long the cluster may take if it loses all of these tickets at once, after their adoption.
+fn slowest_stop(subjects: &[Subject]) -> io::Result<Chain> {
+    if subjects.is_empty() {
+        return Ok(None);
+    }
+    let copy = Store::live().copy()?;
+    let ties = copy.read(|reading| {
+        subjects.iter().map(|it| edits::as_if_tied(reading, it)).collect::<io::Result<Vec<_>>>()
+    })?;
+    copy.apply(&Vec::from_iter(ties.into_iter().filter(|it| !it.steps.is_empty())))?;
+    let (text, tickets) = (
+        copy.text()?,
+        Vec::from_iter(subjects.iter().flat_map(|it| [it.ticket.clone(), interim(&it.ticket)])),
+    );
+    let lost = Vec::from_iter(tickets.iter().map(String::as_str));
+    blocking(async |tools| Ok(Scheduler::new(&tools, text).await?.service(&lost).await?.stop))
+        .map_err(io::Error::other)
 }
 
 /// The first address of each node, from lines such as `nodelist.node.0.name (str) = paris1`.
@@ -101,7 +123,7 @@ fn ring_addresses(listed: &str) -> BTreeMap<String, String> {
 /// # Errors
 /// Pacemaker does not answer, or lacks the resource.
 pub fn survey(subject: &Subject, in_force: bool) -> io::Result<Findings> {
-    let (mut found, gates, granted, edits) = Store::live().read(|reading| {
+    let (mut found, gates, ready, edits) = Store::live().read(|reading| {
         let Reading { cib, .. } = reading;
         let edits = edits::gate(reading, subject, in_force)?;
         let mut found = Findings {
@@ -121,20 +143,19 @@ pub fn survey(subject: &Subject, in_force: bool) -> io::Result<Findings> {
         found
             .obstacles
             .extend(cib.has_maintenance_mode.then(|| "the cluster is in maintenance-mode".to_owned()));
-        Ok((found, reading.gated(subject)?.gates, edits::as_if_granted(reading, &subject.ticket), edits))
+        Ok((found, reading.gated(subject)?.gates, edits::as_if_ready(reading), edits))
     })?;
     let copy = Store::live().copy()?;
     let before = copy.simulate()?;
-    copy.apply(&[granted]).and_then(|()| copy.apply(&edits))?;
-    let after = copy.simulate()?;
-    if found.is_active {
-        let disturbed = after.disturbed_since(&before);
-        found.obstacles.extend(disturbed.map(|id| {
-            format!(
-                "the constraints would stop or move {id}; set this cluster up by hand (docs/pacemaker.md)"
-            )
-        }));
-    } else {
+    let granted = [edits::as_if_granted(&subject.ticket)];
+    copy.apply(&[ready])?;
+    found.is_active.then(|| copy.apply(&granted)).transpose()?;
+    let after = copy.apply(&edits).and_then(|()| copy.simulate())?;
+    found.obstacles.extend(after.disturbed_since(&before).map(|id| {
+        format!("the constraints would stop or move {id}; set this cluster up by hand (docs/pacemaker.md)")
+    }));
+    if !found.is_active {
+        let after = copy.apply(&granted).and_then(|()| copy.simulate())?;
         found.warnings.extend(gates.primitives.iter().filter_map(|(id, state)| after.why_not(id, *state)));
     }
     Ok(found)

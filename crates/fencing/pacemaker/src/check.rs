@@ -2,8 +2,7 @@
 //! the fixes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use sitegate_backend::drivers::pacemaker::Pacemaker;
 use sitegate_backend::{CheckContext, Roster, Usage};
@@ -14,14 +13,54 @@ use crate::agents::Agent;
 use crate::cib::Cib;
 use crate::constraints::{Constraint, Gated, READY};
 use crate::error::ToolError;
+use crate::service::{Chain, Scheduler};
 use crate::started::NONE_READY;
-use crate::timeouts::Timeouts;
-use crate::tools::Tools;
+use crate::timeouts::slow_start;
+use crate::tools::{Tools, blocking};
 use crate::version;
 
 const UNCHECKED: &str = "Pacemaker tickets were not checked";
 const UNENFORCED: &str = "no fence daemon is known to enforce deadlines";
 const UNGATED: &str = "gates nothing: no constraint in the cluster names it";
+
+/// No further ticket is simulated after this time.
+const SIMULATE_FOR: Duration = Duration::from_secs(5);
+
+/// How long Pacemaker may take, by ticket.
+#[derive(Debug, Default)]
+struct Times {
+    stop: BTreeMap<Name, (Duration, String)>,
+    start: BTreeMap<Name, (Duration, String)>,
+    slow_start: Chain,
+    /// Why some tickets are missing.
+    gap: Option<String>,
+}
+
+impl Times {
+    /// Asks for the stops of all `tickets`, and for the starts of those that are `impatient`.
+    async fn ask(
+        &mut self,
+        tools: &Tools,
+        text: String,
+        tickets: &[&Name],
+        impatient: &BTreeSet<&Name>,
+    ) -> Result<(), ToolError> {
+        let until = Instant::now() + SIMULATE_FOR;
+        let scheduler = Scheduler::new(tools, text).await?;
+        for (done, &ticket) in tickets.iter().enumerate() {
+            if done > 0 && Instant::now() > until {
+                self.gap = Some(format!("there was time for only {done} of {} tickets", tickets.len()));
+                break;
+            }
+            self.stop
+                .extend(scheduler.service(&[ticket.as_str()]).await?.stop.map(|it| (ticket.clone(), it)));
+            if impatient.contains(ticket) {
+                self.start.extend(scheduler.start(ticket.as_str()).await?.map(|it| (ticket.clone(), it)));
+            }
+        }
+        Ok(())
+    }
+}
 
 /// Whether a warning of the check means that a new site should not start: its fence would reset the node, or
 /// miss other nodes.
@@ -30,7 +69,7 @@ pub fn forbids_start(warning: &str) -> bool {
     [UNCHECKED, UNENFORCED, UNGATED].iter().any(|phrase| warning.contains(phrase))
 }
 
-/// Checks all tickets of a configuration against the cluster, and blocks for about five seconds at most. Does
+/// Checks all tickets of a configuration against the cluster. Does
 /// nothing without tickets.
 pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], context: CheckContext<'_>) -> Vec<String> {
     let CheckContext { roster, choose_active, .. } = context;
@@ -40,21 +79,26 @@ pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], context: CheckContext<'_
         return Vec::new();
     }
     let mut unsupported = None;
-    let ask = || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let tools = Tools::default();
-        let (version, text) = runtime
-            .map_err(|error| ToolError::host("cannot create the async runtime", error))?
-            .block_on(async {
-                tokio::join!(tools.stdout("cibadmin", &["--version"]), tools.stdout("cibadmin", &["-Q"]))
-            });
+    let has_limit =
+        |it: &&Usage<'_, Pacemaker>| it.start_within.is_some_and(|it| it != Pacemaker::START_WITHIN_MAX);
+    let limited = BTreeSet::from_iter(usages.iter().filter(has_limit).map(|it| &it.settings.ticket));
+    let ask = async |tools: Tools| {
+        let (version, text) =
+            tokio::join!(tools.stdout("cibadmin", &["--version"]), tools.stdout("cibadmin", &["-Q"]));
         // The version is known even while the cluster is down.
         unsupported = version.ok().and_then(|version| version::warning_of(&version));
-        Cib::parse_with(&text?, Timeouts::new)
+        let text = text?;
+        let (cib, slow_start) = Cib::parse_with(&text, slow_start)?;
+        let mut times = Times { slow_start, ..Times::default() };
+        let gating = Vec::from_iter(tickets.values().filter(|it| cib.gated.contains_key(it.as_str())));
+        if !gating.is_empty()
+            && let Err(why) = times.ask(&tools, text, &gating, &limited).await
+        {
+            times.gap = Some(why.to_string());
+        }
+        Ok((cib, times))
     };
-    // On a separate thread, since the caller's may belong to a runtime.
-    let asked = thread::scope(|scope| scope.spawn(ask).join());
-    let (cib, timeouts) = match asked.unwrap_or(Err(ToolError::Bug("the check panicked: this is a bug"))) {
+    let (cib, times) = match blocking(ask) {
         Ok(read) => read,
         Err(why) => {
             return unsupported.into_iter().chain([format!("{UNCHECKED}: {why}")]).collect();
@@ -78,9 +122,9 @@ pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], context: CheckContext<'_
                  misspelt constraint: `pcs constraint ticket` or `crm configure show type:rsc_ticket`"
             );
         }
-        found.extend(level_of(resource).and_then(|level| too_slow(&cib, &timeouts, ticket, level)));
-        found.extend(level_of(resource).and_then(|level| delayed(&cib, &timeouts, ticket, level)));
-        found.extend(starts.get(resource).and_then(|within| impatient(&cib, &timeouts, ticket, *within)));
+        found.extend(level_of(resource).and_then(|level| too_slow(&times, ticket, level)));
+        found.extend(level_of(resource).and_then(|level| delayed(&times, ticket, level)));
+        found.extend(starts.get(resource).and_then(|within| impatient(&times, ticket, *within)));
         found.extend(unready(&cib, ticket).filter(|_| roster.is_shared()));
         found.into_iter().map(|what| format!("resource {resource}: {what}")).collect::<Vec<_>>()
     };
@@ -94,7 +138,13 @@ pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], context: CheckContext<'_
         .chain(nodes(&cib, roster))
         .chain(site_agent(&cib, choose_active))
         .chain(tickets.iter().flat_map(of_one))
-        .chain(together(&cib, &timeouts, levels))
+        .chain(together(&times, levels))
+        .chain(
+            times
+                .gap
+                .iter()
+                .map(|why| format!("Pacemaker's timeouts were not compared with the plans: {why}")),
+        )
         .collect()
 }
 
@@ -199,9 +249,8 @@ pub(crate) fn unenforced(ticket: &Name, constraint: &Constraint) -> impl Iterato
 }
 
 /// Warns if `start` gives up after `within`, while Pacemaker would still wait.
-fn impatient(cib: &Cib, timeouts: &Timeouts, ticket: &Name, within: Duration) -> Option<String> {
-    let slowest = timeouts.slowest_start(cib.gated.get(ticket.as_str())?);
-    let (time, id) = slowest.filter(|(time, _)| *time > within && within != Pacemaker::START_WITHIN_MAX)?;
+fn impatient(times: &Times, ticket: &Name, within: Duration) -> Option<String> {
+    let (time, id) = times.start.get(ticket).filter(|(time, _)| *time > within)?;
     Some(format!(
         "{id} may take {} s to start, counting its promotion and the resources that must start first, but `start` gives the ticket up after {} s. \
          Delete `within` from `start`, so that Pacemaker's own timeouts count",
@@ -211,22 +260,22 @@ fn impatient(cib: &Cib, timeouts: &Timeouts, ticket: &Name, within: Duration) ->
 }
 
 /// Warns if the ticket's stop fits into `level` only while no slow start is under way.
-fn delayed(cib: &Cib, timeouts: &Timeouts, ticket: &Name, level: Duration) -> Option<String> {
-    let (stop, _) = timeouts.slowest(cib.gated.get(ticket.as_str())?).filter(|(stop, _)| *stop <= level)?;
-    let (start, id) = timeouts.slow_start.as_ref().filter(|(start, _)| *start + stop > level)?;
+fn delayed(times: &Times, ticket: &Name, level: Duration) -> Option<String> {
+    let (stop, _) = times.stop.get(ticket).filter(|(stop, _)| *stop <= level)?;
+    let (start, id) = times.slow_start.as_ref().filter(|(start, _)| *start + *stop > level)?;
     Some(format!(
         "{id} may take {} s to start, and Pacemaker begins no stop meanwhile. If the lease ends just then, the level `pacemaker` needs {} s, \
          but allows only {} s before the next level runs. Raise the level's `within`, or lower the timeout: `pcs resource update {id} op start timeout=…`",
         start.as_secs(),
-        (*start + stop).as_secs(),
+        (*start + *stop).as_secs(),
         level.as_secs()
     ))
 }
 
 /// Warns if stopping the ticket's resources may take longer than `level`, the limit of the level that waits
 /// for it.
-fn too_slow(cib: &Cib, timeouts: &Timeouts, ticket: &Name, level: Duration) -> Option<String> {
-    let (time, id) = timeouts.slowest(cib.gated.get(ticket.as_str())?).filter(|(time, _)| *time > level)?;
+fn too_slow(times: &Times, ticket: &Name, level: Duration) -> Option<String> {
+    let (time, id) = times.stop.get(ticket).filter(|(time, _)| *time > level)?;
     let stop = time.as_millis().div_ceil(1000);
     let level = level.as_secs();
     Some(format!(
@@ -259,20 +308,13 @@ fn without_probes(cib: &Cib) -> Option<String> {
 /// lost tickets, so each proof waits for the slowest. `levels` are the resources, with their tickets and the
 /// limits of their `pacemaker` levels.
 fn together<'t>(
-    cib: &Cib,
-    timeouts: &Timeouts,
-    levels: impl Iterator<Item = (&'t Name, &'t Name, Duration)> + Clone,
+    times: &Times,
+    levels: impl Iterator<Item = (&'t Name, &'t Name, Duration)>,
 ) -> Option<String> {
-    let gates = |ticket: &Name| cib.gated.get(ticket.as_str()).map(|gated| &gated.gates);
-    let (timeout, id) = levels
-        .clone()
-        .filter_map(|(_, ticket, _)| timeouts.slowest(cib.gated.get(ticket.as_str())?))
-        .max()?;
+    let slowest @ (timeout, id) = times.stop.values().max()?;
     // A ticket that is too slow by itself has its own warning.
-    let others = |ticket| {
-        gates(ticket).is_none_or(|gates| !gates.primitives.contains_key(id) && !gates.bundles.contains(id))
-    };
-    let short = levels.filter(|(_, ticket, level)| *level < timeout && others(ticket));
+    let short =
+        levels.filter(|(_, ticket, level)| level < timeout && times.stop.get(*ticket) != Some(slowest));
     let short: Vec<&Name> = short.map(|(resource, ..)| resource).collect();
     let stop = timeout.as_secs();
     (!short.is_empty()).then(|| {
@@ -296,20 +338,25 @@ mod tests {
     use super::*;
     use crate::fixture::CIB;
 
+    fn chain(seconds: u64, id: &str) -> (Duration, String) {
+        (Duration::from_secs(seconds), id.to_owned())
+    }
+
     #[test]
     fn ineffective_constraints_are_reported() {
-        let (cib, timeouts) = Cib::parse_with(CIB, Timeouts::new).unwrap();
+        let (cib, [t, u]) = (Cib::parse(CIB).unwrap(), ["T", "U"].map(|name| Name::new(name).unwrap()));
+        let times = Times {
+            stop: [(t.clone(), chain(40, "r_a")), (u.clone(), chain(20, "r_tag"))].into(),
+            ..Times::default()
+        };
         let found = |ticket: &str| of_ticket(&cib, &Name::new(ticket).unwrap());
-        let slow = |level| too_slow(&cib, &timeouts, &Name::new("U").unwrap(), Duration::from_secs(level));
+        let slow = |level| too_slow(&times, &u, Duration::from_secs(level));
         assert!(of_cluster(&cib).unwrap().contains("stonith-enabled=true"));
         assert!(found("none")[0].contains("pcs constraint ticket add none"));
         assert!(found("T")[0].contains("constraint s2"));
         assert_eq!((found("U"), slow(20)), (Vec::new(), None));
         assert!(slow(19).unwrap().contains("r_tag may take 20 s"));
-        let [t, u] = ["T", "U"].map(|name| Name::new(name).unwrap());
-        let with = |level| {
-            together(&cib, &timeouts, [(&u, &u, level), (&t, &t, Duration::from_secs(40))].into_iter())
-        };
+        let with = |level| together(&times, [(&u, &u, level), (&t, &t, Duration::from_secs(40))].into_iter());
         assert_eq!(with(Duration::from_secs(40)), None);
         assert!(with(Duration::from_secs(39)).unwrap().contains("`pacemaker` of U is shorter"));
         assert!(unready(&cib, &Name::new("U").unwrap()).unwrap().contains("choose-active"));
@@ -324,14 +371,12 @@ mod tests {
 
     #[test]
     fn slow_starts_are_compared_with_the_hook_and_the_level() {
-        let text = "<cib><configuration><resources><group id='g'><primitive id='ip'/><primitive id='db'/></group>
-            <primitive id='other'><operations><op name='start' timeout='80'/></operations></primitive></resources>
-            <constraints><rsc_ticket ticket='T' rsc='g'/></constraints></configuration></cib>";
-        let ((cib, timeouts), ticket) =
-            (Cib::parse_with(text, Timeouts::new).unwrap(), crate::fixture::ticket());
-        let start = |seconds| impatient(&cib, &timeouts, &ticket, Duration::from_secs(seconds));
+        let ticket = crate::fixture::ticket();
+        let own = BTreeMap::from([(ticket.clone(), chain(40, "db"))]);
+        let times = Times { stop: own.clone(), start: own, slow_start: Some(chain(80, "other")), gap: None };
+        let start = |seconds| impatient(&times, &ticket, Duration::from_secs(seconds));
         assert!(start(39).unwrap().starts_with("db may take 40 s") && start(40).is_none());
-        let level = |seconds| delayed(&cib, &timeouts, &ticket, Duration::from_secs(seconds));
+        let level = |seconds| delayed(&times, &ticket, Duration::from_secs(seconds));
         assert!(level(119).unwrap().starts_with("other may take 80 s") && level(120).is_none());
     }
 

@@ -1,6 +1,7 @@
 //! The cluster information base (CIB), as far as tickets depend on it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use roxmltree::{Document, Node};
 use sitegate_fence_client::wire::Name;
@@ -25,6 +26,8 @@ const FENCING: [&str; 2] = ["fencing-enabled", "stonith-enabled"];
 pub(crate) struct Cib {
     /// The version of the configuration.
     pub(crate) epoch: Epoch,
+    /// A hash of the configuration. A revoke changes only the epoch.
+    pub(crate) digest: u64,
     pub(crate) has_quorum: bool,
     /// The name of the node that decides (the designated controller), if there is one.
     pub(crate) dc: Option<String>,
@@ -196,6 +199,7 @@ impl Cib {
         let seen = states.iter().map(|(name, state)| node_state(name, *state));
         let parsed = Self {
             epoch: epoch(cib),
+            digest: BuildHasherDefault::<DefaultHasher>::new().hash_one(&text[configuration.range()]),
             has_quorum: cib.attribute("have-quorum").is_some_and(is_true),
             dc: cib.attribute("dc-uuid").and_then(|id| named.get(id)).map(|&name| name.to_owned()),
             fencing_disabled_by: FENCING.into_iter().find(|name| !index.property(name).all(is_true)),

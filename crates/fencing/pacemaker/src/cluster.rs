@@ -17,6 +17,7 @@ use crate::drain::Marks;
 use crate::error::PacemakerError;
 use crate::maintenance;
 use crate::proof::Scope;
+use crate::service::known::Services;
 use crate::tools::Tools;
 use crate::view::{View, Viewer};
 use crate::watch::Watch;
@@ -37,6 +38,7 @@ pub(crate) struct PacemakerCluster {
     writer: Writer,
     viewer: Viewer,
     readings: Arc<Readings>,
+    services: Services,
     notify: Notify,
     watch: Watch,
     attributes: AttributeWriter,
@@ -95,9 +97,14 @@ impl PacemakerCluster {
         let marks = Marks::new(leases.parent().unwrap_or(leases));
         let writer = Writer::start(tools.clone(), leases.clone(), roster.clone(), cfg_name.into());
         let watch = Watch::start(tools.clone(), writer.clone(), leases.clone(), *is_seat, Arc::clone(notify));
-        let readings = Arc::default();
+        let (readings, services) = (Arc::default(), Services::start(tools.clone()));
         if *is_seat {
-            tokio::spawn(maintenance::follow(watch.clone(), Arc::clone(&readings), Arc::clone(notify)));
+            tokio::spawn(maintenance::follow(
+                watch.clone(),
+                Arc::clone(&readings),
+                services.clone(),
+                Arc::clone(notify),
+            ));
         }
         if roster.is_shared() {
             tokio::spawn(marks.clone().note_first_run(watch.subscribe().1));
@@ -108,6 +115,7 @@ impl PacemakerCluster {
             viewer: Viewer::start(tools.clone()),
             attributes: AttributeWriter::start(tools.clone()),
             readings,
+            services,
             notify: Arc::clone(notify),
             writer,
             watch,

@@ -15,9 +15,14 @@ use crate::view::{Resource, View};
 /// The name of the fact about the constraints. No resource can have it as its id.
 const CONSTRAINTS: &str = "ticket constraints";
 
-/// The resources that the ticket gates, and at a standby those that run.
+/// The resources that the ticket gates, and at a standby those that run. One that has lost its constraint while it runs at the
+/// holder still counts.
 pub(crate) fn constraints(view: &View, ticket: &Name) -> (String, Fact) {
-    let gates = view.cib.gated_by(ticket);
+    let (mut gates, mut recorded) = (view.cib.gated_by(ticket), view.cib.gates_of(ticket));
+    recorded.primitives.retain(|id, _| view.cib.is_granted(ticket) && view.instances(id).any(|it| it.active));
+    for (id, state) in recorded.primitives {
+        gates.primitives.entry(id).or_insert(state);
+    }
     let role = |is_promoted| if is_promoted { Role::Promoted } else { Role::Started };
     let primitives = gates.primitives.into_iter().map(|(id, gate)| (id, role(gate == GatedState::Promoted)));
     let gated = primitives.chain(gates.bundles.into_iter().map(|id| (id, Role::Started))).collect();
@@ -55,6 +60,15 @@ pub(crate) fn of_standby(simulation: &Simulation, gates: &Gates) -> Facts {
         (id.clone(), need(lack, !simulation.any(id, |it| it.active)))
     };
     gates.primitives.iter().map(of_primitive).collect()
+}
+
+/// A dependent counts only if both sites have it, and does not make a standby unready.
+pub(crate) fn soften_dependents(facts: &mut Facts, gates: &Gates) {
+    for (_, fact) in facts.iter_mut().filter(|(id, _)| gates.of(id).is_none()) {
+        if let Fact::Need { lack, .. } = fact {
+            *fact = Fact::Used { lack: lack.take(), mount: String::new() };
+        }
+    }
 }
 
 const fn need(lack: Option<String>, is_vital: bool) -> Fact {
@@ -104,5 +118,14 @@ mod tests {
         view.cib.tickets.clear();
         view.cib.gated.clear();
         assert_eq!(constraints(&view, &ticket()).1, Fact::Cluster { gated: BTreeMap::new(), running: db() });
+    }
+
+    #[test]
+    fn resource_that_runs_without_its_constraint_still_needs_the_ticket() {
+        let (mut view, gates) = running();
+        view.cib.gated.clear();
+        view.cib.tickets.get_mut("T").unwrap().gates = gates;
+        let gated = BTreeMap::from([("db".to_owned(), Role::Started)]);
+        assert_eq!(constraints(&view, &ticket()).1, Fact::Cluster { gated, running: BTreeMap::new() });
     }
 }

@@ -11,17 +11,17 @@ use crate::proof::{runs, shown};
 use crate::started::{Started, started};
 use crate::view::View;
 
-pub(crate) fn health(view: &View, ticket: &Name, token: Token) -> Health {
+pub(crate) fn health(view: &View, ticket: &Name, token: Token, service: &Gates) -> Health {
     let gates = view.cib.gates_of(ticket);
-    if why_unmanaged(view, &gates).is_some() {
+    if why_unmanaged(view, service).is_some() {
         return Health::Up;
     }
     let any_runs = view.resources.iter().any(|resource| runs(resource, &gates));
-    let stuck = view.resources.iter().find(|it| it.failed && it.blocked && gates.of(&it.id).is_some());
-    match (started(view, ticket, token), stuck) {
+    let stuck = view.resources.iter().find(|it| it.failed && it.blocked && service.of(&it.id).is_some());
+    match (started(view, ticket, token, Some(service)), stuck) {
         (Started::Failed(why), _) => Health::Down(why),
         (_, Some(resource)) => Health::Down(shown(resource)),
-        _ if let Some(id) = gates.primitives.keys().find(|id| is_given_up(view, &gates, id)) => {
+        _ if let Some(id) = service.primitives.keys().find(|id| is_given_up(view, service, id)) => {
             Health::Down(format!(
                 "{id} has failed, and runs nowhere: see crm_mon -1rf, then retry with crm_resource -C -r {id}"
             ))
@@ -61,15 +61,16 @@ mod tests {
     fn stopped_resource_is_no_failure_in_maintenance() {
         let (mut view, _) = running();
         view.resources = vec![Resource { managed: false, failed: true, ..stopped().0.resources.remove(0) }];
-        assert_eq!(health(&view, &ticket(), Token(7)), Health::Up);
+        assert_eq!(health(&view, &ticket(), Token(7), &Gates::parse("db")), Health::Up);
     }
 
     #[test]
-    fn member_of_a_group_that_has_failed_for_good_is_down() {
+    fn dependent_that_has_failed_for_good_is_down() {
         let (mut view, _) = running();
-        view.cib.gated.get_mut("T").unwrap().gates = Gates::parse("db web");
         view.resources.push(Resource { id: "web".to_owned(), ..stopped().0.resources.remove(0) });
-        let is_down = |view: &View| matches!(health(view, &ticket(), Token(7)), Health::Down(_));
+        let is_down = |view: &View| {
+            matches!(health(view, &ticket(), Token(7), &Gates::parse("db web")), Health::Down(_))
+        };
         assert!(!is_down(&view));
         for node in &mut view.cib.nodes {
             node.online = true;
@@ -83,7 +84,7 @@ mod tests {
     #[test]
     fn resource_is_down_only_if_pacemaker_does_not_recover_it() {
         let (mut view, _) = stopped();
-        let of = |view: &View| health(view, &Name::new("T").unwrap(), Token(7));
+        let of = |view: &View| health(view, &ticket(), Token(7), &Gates::parse("db"));
         view.cib
             .tickets
             .insert("T".to_owned(), TicketState { granted: true, token: Some(7), ..TicketState::default() });

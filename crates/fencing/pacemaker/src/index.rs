@@ -115,6 +115,10 @@ impl<'a, 'input> Index<'a, 'input> {
         self.get("template", primitive.attribute("template")?)
     }
 
+    pub(crate) fn is_fence_device(&self, primitive: Node<'a, 'input>) -> bool {
+        self.template(primitive).unwrap_or(primitive).attribute("class") == Some("stonith")
+    }
+
     pub(crate) fn is_promotable(&self, primitive: Node<'a, 'input>) -> bool {
         let promotes = |runtime: Node<'_, '_>| {
             runtime.attribute("promoted-max").or(runtime.attribute("masters")).is_some_and(|most| most != "0")

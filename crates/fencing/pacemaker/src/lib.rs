@@ -8,7 +8,7 @@
 //! |---|---|
 //! | the operations | `backend`, `cluster`, `check`, [`drain`] |
 //! | calling Pacemaker | `tools`, `turns`, [`while_armed`] |
-//! | reading the cluster | `view`, `cached`, `cib`, `history`, `simulation`, `index`, `constraints`, `gates`, `agents`, `timeouts`, [`xml`] |
+//! | reading the cluster | `view`, `cached`, `cib`, `history`, `simulation`, `service`, `index`, `constraints`, `gates`, `agents`, `timeouts`, [`xml`] |
 //! | judging what was read | `proof`, `settle`, `probe`, `started`, `health`, `maintenance`, `review`, `facts`, `reconcile` |
 //! | writing the CIB | `change`, `writer`, `attributes`, `cfg_name` |
 //! | correcting the CIB | `watch` |
@@ -42,6 +42,7 @@ mod probe;
 mod proof;
 mod reconcile;
 mod review;
+mod service;
 mod settle;
 mod simulation;
 mod started;

@@ -11,6 +11,7 @@ use tokio::time::sleep;
 use crate::cached::Readings;
 use crate::gates::Gates;
 use crate::proof::runs;
+use crate::service::known::Services;
 use crate::view::{Resource, View};
 use crate::watch::Watch;
 
@@ -42,7 +43,7 @@ fn is_unmanaged(resource: &Resource) -> bool {
 
 /// Reports the armed resources that are unmanaged, after each change. While the cluster cannot be read, the last
 /// result stands.
-pub(crate) async fn follow(watch: Watch, readings: Arc<Readings>, notify: Notify) {
+pub(crate) async fn follow(watch: Watch, readings: Arc<Readings>, services: Services, notify: Notify) {
     let (mut known, mut versions) = watch.subscribe();
     let (mut unmanaged, mut has_reported) = (BTreeMap::new(), false);
     loop {
@@ -58,7 +59,8 @@ pub(crate) async fn follow(watch: Watch, readings: Arc<Readings>, notify: Notify
                 view.resources.iter().any(is_unmanaged) || view.members.iter().any(|it| it.maintenance);
             for (resource, ticket) in open.iter().filter(|_| has_any) {
                 unmanaged.extend(
-                    why_unmanaged(&view, &view.cib.gates_of(ticket)).map(|why| ((*resource).clone(), why)),
+                    why_unmanaged(&view, &services.at_least(&view.cib, ticket))
+                        .map(|why| ((*resource).clone(), why)),
                 );
                 // This thread also enforces the deadlines.
                 yield_now().await;

@@ -35,7 +35,9 @@ fn would_prove(cib: &Cib, ticket: &Name, allow_empty: bool) -> Result<(), Unprov
         return gates_something(cib, ticket, &now, allow_empty);
     }
     let gates = cib.gates_of(ticket);
-    let runs = |id: &str| cib.nodes.iter().flat_map(|node| node.history_of(id)).any(|it| it.state.is_some());
+    let runs = |id: &str| {
+        cib.nodes.iter().flat_map(|node| node.history_of(id)).any(|it| it.state.is_some() || !it.stopped)
+    };
     let released =
         gates.primitives.keys().find(|id| now.of(id).is_none() && cib.agents.contains_key(*id) && runs(id));
     released.map_or_else(

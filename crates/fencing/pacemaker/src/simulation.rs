@@ -27,7 +27,7 @@ impl Simulation {
     pub(crate) async fn run(tools: &Tools) -> Result<Self, ToolError> {
         let prepare = |text: &str| {
             let cib = Cib::parse(text)?;
-            with_grants(text, cib.gated.keys()).map(|granted| (cib, granted))
+            with_tickets(text, cib.gated.keys().map(|it| (it, true))).map(|granted| (cib, granted))
         };
         let (cib, granted) = parse_on_thread(tools.stdout("cibadmin", &["-Q"]).await?, prepare).await?;
         let simulated = tools.run("crm_simulate", &["--xml-pipe", "-S", "--output-as=xml"], &granted).await?;
@@ -35,11 +35,15 @@ impl Simulation {
     }
 
     pub(crate) fn parse(text: &str) -> Result<Self, ToolError> {
+        Self::parse_section(text, "revised_cluster_status")
+    }
+
+    /// Reads the state before the simulation, `cluster_status`, or the one after it.
+    pub(crate) fn parse_section(text: &str, section: &str) -> Result<Self, ToolError> {
         let document = xml::document(text, NODES_MAX)
             .map_err(|why| ToolError::Xml("cannot parse the output of crm_simulate", why))?;
-        let after = document.descendants().find(|node| node.has_tag_name("revised_cluster_status"));
-        let after =
-            after.ok_or(ToolError::Simulation("the output of crm_simulate has no revised_cluster_status"))?;
+        let after = document.descendants().find(|node| node.has_tag_name(section));
+        let after = after.ok_or(ToolError::Simulation("the output of crm_simulate lacks the status"))?;
         let mut parsed = Self { cib: Cib::default(), instances: BTreeMap::new(), members: BTreeMap::new() };
         for node in after.descendants().filter(|node| node.has_tag_name("resource")) {
             let resource = Resource::parse(node)?;
@@ -81,23 +85,26 @@ impl Simulation {
                 .then(|| format!("{id} could not be promoted on any node if its ticket were granted"));
         }
         let cause = if self.any(id, |it| it.disabled) {
-            "it is disabled".to_owned()
+            "; it is disabled".to_owned()
         } else if self.any(id, |it| !it.managed) {
-            "it is unmanaged, or the cluster is in maintenance-mode".to_owned()
+            "; it is unmanaged, or the cluster is in maintenance-mode".to_owned()
+        } else if self.cib.nodes.iter().any(|node| node.failures.contains(id)) {
+            format!("; it has failed, and `crm_resource --cleanup --resource {id}` makes Pacemaker try again")
         } else {
-            format!(
-                "`crm_mon -1rf` shows what has failed, and `crm_resource --cleanup --resource {id}` makes Pacemaker try again"
-            )
+            String::new()
         };
-        Some(format!("{id} could not run on any node if its ticket were granted; {cause}"))
+        Some(format!("{id} could not run on any node if its ticket were granted{cause}"))
     }
 }
 
-/// A copy of the CIB in which `tickets` are granted and not on standby, as after a grant by sitegate.
+/// A copy of the CIB in which each of `tickets` is granted or revoked, and not on standby.
 ///
 /// `crm_simulate --ticket-grant` cannot do this: since Pacemaker 2.1.8, that option drops the result from the
 /// XML output.
-fn with_grants<'t>(cib: &str, tickets: impl Iterator<Item = &'t String>) -> Result<String, ToolError> {
+pub(crate) fn with_tickets<'t>(
+    cib: &str,
+    tickets: impl Iterator<Item = (&'t String, bool)>,
+) -> Result<String, ToolError> {
     // The status section comes last and holds no comments, and `<` is escaped in its values.
     let (configuration, status) =
         cib.rsplit_once("<status>").ok_or(ToolError::Simulation("the cluster has no status yet"))?;
@@ -107,7 +114,12 @@ fn with_grants<'t>(cib: &str, tickets: impl Iterator<Item = &'t String>) -> Resu
     });
     let (before, after) = without_tickets.unwrap_or(("", status));
     let states: Vec<String> = tickets
-        .map(|id| format!("<ticket_state id=\"{}\" granted=\"true\" standby=\"false\"/>", xml::escaped(id)))
+        .map(|(id, is_granted)| {
+            format!(
+                "<ticket_state id=\"{}\" granted=\"{is_granted}\" last-granted=\"1\" standby=\"false\"/>",
+                xml::escaped(id)
+            )
+        })
         .collect();
     Ok(format!("{configuration}<status>{before}<tickets>{}</tickets>{after}", states.concat()))
 }
@@ -124,13 +136,16 @@ mod tests {
         let absent = CIB.replace("tickets>", "other>");
         let empty = absent.replace("<other>", "<tickets sitegate-write=\"1\"/><other>");
         for text in [revoked, absent, empty] {
-            let cib = Cib::parse(&with_grants(&text, names.iter()).unwrap()).unwrap();
+            let cib = Cib::parse(&with_tickets(&text, names.iter().map(|it| (it, true))).unwrap()).unwrap();
             assert!(cib.tickets.keys().eq(&names));
             assert!(cib.tickets.values().all(|ticket| ticket.granted && !ticket.standby));
             assert_eq!(cib.nodes.len(), 2);
         }
         assert!(
-            with_grants("<cib><status/></cib>", names.iter()).unwrap_err().to_string().contains("no status")
+            with_tickets("<cib><status/></cib>", names.iter().map(|it| (it, true)))
+                .unwrap_err()
+                .to_string()
+                .contains("no status")
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Whether the cluster has started the resources that a ticket gates.
+//! Whether the cluster has started a ticket's service.
 
 use sitegate_fence_client::wire::{Name, Token};
 
@@ -20,8 +20,8 @@ pub(crate) enum Started {
 }
 
 /// A resource that the cluster does not want to start, such as a disabled clone, is no failure. One that has failed and
-/// runs nowhere is.
-pub(crate) fn started(view: &View, ticket: &Name, token: Token) -> Started {
+/// runs nowhere is. While the `service` is not known, only an idle cluster has finished.
+pub(crate) fn started(view: &View, ticket: &Name, token: Token, service: Option<&Gates>) -> Started {
     let state = view.cib.tickets.get(ticket.as_str());
     if !state.is_some_and(|state| state.granted && state.token == Some(token.0)) {
         return Started::Failed(format!(
@@ -29,11 +29,11 @@ pub(crate) fn started(view: &View, ticket: &Name, token: Token) -> Started {
         ));
     }
     let gates = view.cib.gates_of(ticket);
-    if let Some(busy) = view.busy.as_ref().filter(|_| !is_complete(view, &gates)) {
+    if let Some(busy) = view.busy.as_ref().filter(|_| service.is_none_or(|it| !is_complete(view, it))) {
         return Started::Coming(format!("the cluster has not finished starting: {busy}"));
     }
     let gated = || view.resources.iter().filter(|resource| gates.of(&resource.id).is_some());
-    if let Some(id) = failed(view, &gates, state.map_or(0, |state| state.last_granted)) {
+    if let Some(id) = failed(view, service.unwrap_or(&gates), state.map_or(0, |state| state.last_granted)) {
         return Started::Failed(format!(
             "{id} failed to start: see crm_mon -1rf, then retry with crm_resource -C -r {id}"
         ));
@@ -60,7 +60,9 @@ fn is_complete(view: &View, gates: &Gates) -> bool {
     let is_up = |id: &String| {
         let is_done = |it: &Resource| runs(it, gates) && !it.failed && (it.is_promoted() || !it.promotable);
         let mut histories = view.cib.nodes.iter().flat_map(|node| node.history_of(id));
-        view.instances(id).any(is_done) && histories.all(|history| history.pending.is_none())
+        let is_settled =
+            view.instances(id).any(is_done) || view.instances(id).all(|it| it.disabled && !it.active);
+        is_settled && histories.all(|history| history.pending.is_none())
     };
     !gates.primitives.is_empty() && gates.bundles.is_empty() && gates.primitives.keys().all(is_up)
 }
@@ -83,11 +85,26 @@ mod tests {
     use crate::fixture::{running, stopped, ticket};
     use crate::{cib, view};
 
+    fn judge(view: &View) -> Started {
+        started(view, &ticket(), Token(7), Some(&view.cib.gates_of(&ticket())))
+    }
+
+    #[test]
+    fn a_start_waits_for_the_dependents() {
+        let (mut view, _) = running();
+        view.resources.push(Resource { id: "web".to_owned(), ..stopped().0.resources.remove(0) });
+        view.busy = Some("S_TRANSITION_ENGINE".to_owned());
+        assert_matches!(judge(&view), Started::Up(_));
+        for service in [None, Some(&Gates::parse("db web"))] {
+            assert_matches!(started(&view, &ticket(), Token(7), service), Started::Coming(_));
+        }
+    }
+
     #[test]
     fn a_start_does_not_wait_for_other_resources() {
         let (mut view, _) = running();
         view.busy = Some("S_TRANSITION_ENGINE".to_owned());
-        let is_up = |view: &View| matches!(started(view, &ticket(), Token(7)), Started::Up(_));
+        let is_up = |view: &View| matches!(judge(view), Started::Up(_));
         assert!(is_up(&view));
         view.resources[0].promotable = true;
         assert!(!is_up(&view), "the promotion is still to come");
@@ -100,20 +117,20 @@ mod tests {
     fn a_start_is_over_when_the_cluster_is_idle() {
         let (mut view, _) = stopped();
         let ticket = Name::new("T").unwrap();
-        assert_matches!(started(&view, &ticket, Token(7)), Started::Failed(why) if why.contains("no longer granted"));
+        assert_matches!(judge(&view), Started::Failed(why) if why.contains("no longer granted"));
         let state = cib::TicketState { granted: true, token: Some(7), ..cib::TicketState::default() };
         view.cib.tickets.insert("T".to_owned(), state);
-        assert_matches!(started(&view, &ticket, Token(7)), Started::Nothing(what) if what.contains("runs none"));
+        assert_matches!(judge(&view), Started::Nothing(what) if what.contains("runs none"));
         view.cib.waiting = view.cib.gates_of(&ticket);
-        assert_matches!(started(&view, &ticket, Token(7)), Started::Coming(why) if why.contains("sitegate-deputy"));
+        assert_matches!(judge(&view), Started::Coming(why) if why.contains("sitegate-deputy"));
         view.cib.nodes[0].online = true;
         view.cib.nodes[0].ready = true;
-        assert_matches!(started(&view, &ticket, Token(7)), Started::Nothing(_));
+        assert_matches!(judge(&view), Started::Nothing(_));
         view.busy = Some("S_TRANSITION_ENGINE".to_owned());
-        assert_matches!(started(&view, &ticket, Token(7)), Started::Coming(_));
+        assert_matches!(judge(&view), Started::Coming(_));
         view.busy = None;
         view.cib.nodes[1].history[0].start_failed = 50;
-        assert_matches!(started(&view, &ticket, Token(7)), Started::Failed(why) if why.contains("crm_resource -C -r db"));
+        assert_matches!(judge(&view), Started::Failed(why) if why.contains("crm_resource -C -r db"));
         view.resources[0] = view::Resource {
             active: true,
             failed: false,
@@ -121,6 +138,6 @@ mod tests {
             on: vec!["paris1".to_owned()],
             ..view.resources[0].clone()
         };
-        assert_eq!(started(&view, &ticket, Token(7)), Started::Up("db is Started on paris1".to_owned()));
+        assert_eq!(judge(&view), Started::Up("db is Started on paris1".to_owned()));
     }
 }

@@ -20,6 +20,8 @@ use crate::while_armed::{Armed, TIMED_OUT};
 
 /// The tools' directory in Debian, RHEL and SLES.
 pub(crate) const DIRECTORY: &str = "/usr/sbin";
+/// The directory for copies of the CIB. A unit with `ProtectSystem=strict` can write to nothing else.
+pub(crate) const SCRATCH: &str = "/dev/shm";
 /// The time limit of a tool. They usually take about 20 ms, but hang if the CIB manager or the DC is frozen.
 const WITHIN: Duration = Duration::from_secs(5);
 /// The most output of a tool, in bytes.
@@ -48,6 +50,10 @@ impl Default for Tools {
 }
 
 impl Tools {
+    pub(crate) fn with_limit(&self, within: Duration) -> Self {
+        Self { within, ..self.clone() }
+    }
+
     /// The whole CIB, from this node's copy.
     pub(crate) async fn cib(&self) -> Result<Cib, ToolError> {
         parse_on_thread(self.stdout("cibadmin", &["-Q"]).await?, Cib::parse).await
@@ -176,8 +182,8 @@ fn begin(program: &Path, argv: &[OsString], stdin: &str) -> Result<ToolRun, Tool
     let for_errors = errors.try_clone().map_err(machine)?;
     let mut environment = base_environment();
     environment.insert("LC_ALL".to_owned(), "C".to_owned());
-    // crm_simulate copies the CIB there, and a unit with ProtectSystem=strict can write to nothing else.
-    environment.insert("CIB_shadow_dir".to_owned(), "/dev/shm".to_owned());
+    // crm_simulate copies the CIB there.
+    environment.insert("CIB_shadow_dir".to_owned(), SCRATCH.to_owned());
     let stdin = input(stdin.as_bytes()).map_err(machine)?;
     let running = Running::spawn(program, argv, environment, stdin, for_out.into(), for_errors.into());
     let running = running.map_err(|error| match error {
@@ -220,6 +226,20 @@ fn read(from: &mut File, tool: &'static str) -> Result<String, ToolError> {
     let mut text = String::new();
     from.read_to_string(&mut text).map_err(wrong)?;
     Ok(text)
+}
+
+/// Runs `work` to its end on a separate thread, since the caller's may belong to a runtime.
+pub(crate) fn blocking<T: Send>(
+    work: impl AsyncFnOnce(Tools) -> Result<T, ToolError> + Send,
+) -> Result<T, ToolError> {
+    let run = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        runtime
+            .map_err(|error| ToolError::host("cannot create the async runtime", error))?
+            .block_on(work(Tools::default()))
+    };
+    std::thread::scope(|scope| scope.spawn(run).join())
+        .unwrap_or(Err(ToolError::Bug("a query of Pacemaker panicked")))
 }
 
 /// Parses a tool's output on a separate thread. For a large cluster that takes tens of milliseconds, which

@@ -132,6 +132,7 @@ async fn compare(
     let ours = if is_holder { report().await } else { ports::without_own(report).await };
     let ours = ours.map_err(|error| Unmade::Failed(error.to_string()))?;
     let (holder, standby) = (&shared.names.name(other), &shared.names.name(shared.names.me()));
-    let differences = Pair { holder, standby, theirs: &theirs, ours: &ours }.differences();
+    let differences =
+        Pair { ticket: ticket.as_str(), holder, standby, theirs: &theirs, ours: &ours }.differences();
     Ok(Comparison { differences, is_complete: ours.is_complete(), named_elsewhere: theirs.named })
 }

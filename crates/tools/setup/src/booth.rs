@@ -173,9 +173,13 @@ impl Predecessor for Booth<'_> {
             let text = "so many sites hold tickets that booth could fail over while it is stopped; nothing was changed";
             return Err(Failure::new(Exit::Refused, text).hint("grant the tickets to fewer sites first"));
         }
-        for (host, Found { resources, units, .. }) in hosts.iter().zip(&found) {
+        for (host, Found { resources, units, constraints, .. }) in hosts.iter().zip(&found) {
+            let will = if dry_run { "would" } else { "will" };
+            constraints
+                .iter()
+                .for_each(|id| host.tell(&format!("{will} remove booth from the constraint {id}")));
             for name in resources.iter().chain(units) {
-                host.tell(&format!("{} stop and disable {name}", if dry_run { "would" } else { "will" }));
+                host.tell(&format!("{will} stop and disable {name}"));
             }
         }
         *self.found.borrow_mut() = found;

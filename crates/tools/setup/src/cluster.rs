@@ -108,7 +108,8 @@ impl Cluster {
         for (node, ring) in description.nodes.iter().filter(|(node, _)| !description.down.contains(*node)) {
             if seen.iter().all(|it| it.here != *node) {
                 let resolves = |it: &Address| (it.host.to_string(), it.port).to_socket_addrs().is_ok();
-                let address = candidates(&given[0], node, ring.as_deref()).find(resolves);
+                let address =
+                    candidates(&given[0], node, [resolved(node).as_deref(), ring.as_deref()]).find(resolves);
                 let address = address
                     .ok_or_else(|| refused(format!("the name of the node {node} does not resolve here")))?;
                 let found = visit(std::slice::from_ref(&address))?.remove(0);
@@ -153,10 +154,21 @@ impl Cluster {
     }
 }
 
-/// The possible addresses of `node`. Those that resemble the `known` address of another node come first.
-fn candidates(known: &Address, node: &str, ring: Option<&str>) -> impl Iterator<Item = Address> {
+/// The address that the name of `node` has here. On that node itself, it may be a loopback address.
+fn resolved(node: &str) -> Option<String> {
+    let found = (node, 0).to_socket_addrs().ok()?.map(|it| it.ip()).filter(|it| !it.is_loopback()).min()?;
+    Some(found.to_string())
+}
+
+/// The possible addresses of `node`. Those that resemble the `known` address of another node come first. Its `ring` address
+/// comes last, because Corosync often has a network of its own.
+fn candidates(
+    known: &Address,
+    node: &str,
+    [resolved, ring]: [Option<&str>; 2],
+) -> impl Iterator<Item = Address> + use<> {
     let names = match &known.host {
-        HostName::Ip(_) => [ring.map(str::to_owned), Some(node.to_owned()), None],
+        HostName::Ip(_) => [resolved, ring, Some(node)].map(|it| it.map(str::to_owned)),
         HostName::Name(name) => {
             let domain = name.split_once('.').filter(|_| !node.contains('.'));
             [
@@ -217,7 +229,10 @@ mod tests {
     #[test]
     fn a_node_is_addressed_like_its_peer() {
         let first = |known: &str| {
-            candidates(&known.parse().unwrap(), "b", Some("10.0.0.2")).next().unwrap().to_string()
+            candidates(&known.parse().unwrap(), "b", [Some("10.0.0.2"), Some("192.168.0.2")])
+                .next()
+                .unwrap()
+                .to_string()
         };
         assert_eq!(
             ["a.example.net:1", "a:2", "10.0.0.1:3"].map(first),

@@ -11,6 +11,10 @@ use super::edits::{Action, Edit};
 use super::reading::Reading;
 use super::store::Store;
 use crate::index::children;
+use crate::simulation::Simulation;
+use crate::view::Resource;
+
+mod ties;
 
 /// The resources that run booth with the configuration `instance`.
 fn resources(reading: &Reading<'_, '_>, instance: &str) -> Vec<String> {
@@ -25,35 +29,66 @@ fn resources(reading: &Reading<'_, '_>, instance: &str) -> Vec<String> {
     own.map(|(id, _)| id.to_owned()).collect()
 }
 
-/// Returns the resources.
-fn set_role(store: &Store, instance: &str, role: Option<&'static str>) -> io::Result<Vec<String>> {
-    let found = store.read(|reading| Ok(resources(reading, instance)))?;
-    let edit = |id: &String| Edit::from(Action::TargetRole { resource: id.clone(), role });
-    store.apply(&Vec::from_iter(found.iter().map(edit))).map(|()| found)
+/// The changes that replacing booth makes in a cluster.
+#[derive(Debug, Default)]
+pub struct Changes {
+    /// The resources that are disabled.
+    pub resources: Vec<String>,
+    /// The orders and colocations from which booth is removed. Whatever they tie to it could never start again.
+    pub constraints: Vec<String>,
 }
 
-/// Tries [`set_enabled`] on a copy of the CIB, and returns the resources that it would disable.
+fn switch(store: &Store, instance: &str, is_enabled: bool) -> io::Result<Changes> {
+    let (changes, edits) = store.read(|reading| {
+        let resources = resources(reading, instance);
+        let role = (!is_enabled).then_some("Stopped");
+        let roles = resources.iter().map(|id| Edit::from(Action::TargetRole { resource: id.clone(), role }));
+        // No constraint may name booth while it is disabled.
+        let (constraints, edits) = if is_enabled {
+            (Vec::new(), Vec::from_iter(roles.chain(ties::restore(reading, &resources))))
+        } else {
+            let (constraints, edits) = ties::remove(reading, &resources);
+            (constraints, Vec::from_iter(edits.into_iter().chain(roles)))
+        };
+        Ok((Changes { resources, constraints }, edits))
+    })?;
+    store.apply(&edits).map(|()| changes)
+}
+
+/// Tries [`set_enabled`] on a copy of the CIB.
 ///
 /// # Errors
-/// Pacemaker does not answer, or another resource would stop with booth.
-pub fn survey(instance: &str) -> io::Result<Vec<String>> {
+/// Pacemaker does not answer, or another resource would stop with booth, or could not start without it.
+pub fn survey(instance: &str) -> io::Result<Changes> {
     let copy = Store::live().copy()?;
-    let before = copy.simulate()?;
-    let found = set_role(&copy, instance, Some("Stopped"))?;
-    match copy.simulate()?.disturbed_since(&before).find(|id| !found.iter().any(|it| it == id)) {
-        Some(id) => Err(io::Error::other(format!(
-            "{id} would stop or move with booth: delete the constraint or leave the group that ties it to booth"
-        ))),
-        None => Ok(found),
+    let (before, cold_before) = (copy.simulate()?, copy.simulate_cold_start()?);
+    let changes = switch(&copy, instance, false)?;
+    let (after, cold_after) = (copy.simulate()?, copy.simulate_cold_start()?);
+    let is_other = |id: &&str| !changes.resources.iter().any(|it| it == id);
+    let has = |it: &Simulation, id: &str| (it.any(id, |it| it.active), it.any(id, Resource::is_promoted));
+    let mut lost = cold_before
+        .instances
+        .keys()
+        .map(String::as_str)
+        .filter(|id| has(&cold_after, id) < has(&cold_before, id));
+    let stopped = after.disturbed_since(&before).find(is_other).map(|id| {
+        format!("{id} would stop or move without booth: take it out of booth's group, or give it stickiness")
+    });
+    match stopped.or_else(|| {
+        lost.find(is_other)
+            .map(|id| format!("{id} could not start without booth: take it out of booth's group"))
+    }) {
+        Some(why) => Err(io::Error::other(why)),
+        None => Ok(changes),
     }
 }
 
-/// Enables or disables the resources, and does not wait.
+/// Enables or disables the resources, restores or removes their constraints, and does not wait.
 ///
 /// # Errors
-/// Pacemaker refuses the change.
+/// Pacemaker refuses a change.
 pub fn set_enabled(instance: &str, is_enabled: bool) -> io::Result<()> {
-    set_role(&Store::live(), instance, (!is_enabled).then_some("Stopped")).map(drop)
+    switch(&Store::live(), instance, is_enabled).map(drop)
 }
 
 /// Extends each lease that the CIB knows of by its length in `leases`. Booth would revoke one that has ended while it was stopped.

@@ -110,10 +110,16 @@ pub(super) fn shield(reading: &Reading<'_, '_>, ticket: &str, in_force: bool) ->
     [merge.provided("")].into_iter().chain((!in_force).then(|| clear(ticket))).collect()
 }
 
-/// For a simulation: sitegate has granted the ticket, and all nodes keep its deadline.
-pub(super) fn as_if_granted(reading: &Reading<'_, '_>, ticket: &str) -> Edit {
+/// For a simulation: sitegate has granted the ticket.
+pub(super) fn as_if_granted(ticket: &str) -> Edit {
     let mut merge = Merge::default();
     merge.grant(ticket, &[("sitegate-token", "1"), ("standby", "false")]);
+    merge.provided("")
+}
+
+/// For a simulation: all nodes keep the deadlines.
+pub(super) fn as_if_ready(reading: &Reading<'_, '_>) -> Edit {
+    let mut merge = Merge::default();
     merge.nodes.extend(reading.nodes().map(|(id, _)| {
         format!(
             r#"<node id="{id}"><instance_attributes id="{READY}-{id}"><nvpair id="{READY}-{id}-value" name="{READY}" value="1"/></instance_attributes></node>"#
@@ -122,13 +128,16 @@ pub(super) fn as_if_granted(reading: &Reading<'_, '_>, ticket: &str) -> Edit {
     merge.provided("")
 }
 
-pub(super) fn gate(reading: &Reading<'_, '_>, subject: &Subject, in_force: bool) -> io::Result<Vec<Edit>> {
-    let (ticket, [promoted, _]) = (&subject.ticket, reading.roles());
-    let (mut merge, mut condition) = (Merge::default(), String::new());
-    let ungated = reading.ungated(subject)?;
+/// For a simulation: the resource has its ticket constraint.
+pub(super) fn as_if_tied(reading: &Reading<'_, '_>, subject: &Subject) -> io::Result<Edit> {
+    Ok(tie(reading, &subject.ticket, reading.ungated(subject)?).provided(""))
+}
+
+fn tie(reading: &Reading<'_, '_>, ticket: &str, ungated: Option<(&str, GatedState)>) -> Merge {
+    let mut merge = Merge::default();
     if let Some((id, state)) = ungated {
         let (role, policy) = match state {
-            GatedState::Promoted => (format!(r#" rsc-role="{promoted}""#), "demote"),
+            GatedState::Promoted => (format!(r#" rsc-role="{}""#, reading.roles()[0]), "demote"),
             GatedState::Running => (String::new(), "stop"),
         };
         let own = own_id(ticket, &format!("gates-{id}"));
@@ -136,6 +145,13 @@ pub(super) fn gate(reading: &Reading<'_, '_>, subject: &Subject, in_force: bool)
             format!(r#"<rsc_ticket id="{own}" ticket="{ticket}" rsc="{id}"{role} loss-policy="{policy}"/>"#);
         merge.steps.push(format!("tie {id} to the ticket {ticket}, with loss-policy={policy}"));
     }
+    merge
+}
+
+pub(super) fn gate(reading: &Reading<'_, '_>, subject: &Subject, in_force: bool) -> io::Result<Vec<Edit>> {
+    let (ticket, [promoted, _]) = (&subject.ticket, reading.roles());
+    let ungated = reading.ungated(subject)?;
+    let (mut merge, mut condition) = (tie(reading, ticket, ungated), String::new());
     for (id, state) in unready(reading, subject)? {
         let role =
             if state == GatedState::Promoted { format!(r#" role="{promoted}""#) } else { String::new() };
@@ -297,7 +313,7 @@ mod tests {
 
     fn gating(cib: &str, resource: &str) -> io::Result<Vec<Edit>> {
         let subject = Subject { ticket: "a/b".to_owned(), resource: Some(resource.to_owned()) };
-        read(cib, |reading| gate(reading, &subject, false))
+        read(cib, &[], |reading| gate(reading, &subject, false))
     }
 
     #[test]
@@ -339,7 +355,8 @@ mod tests {
     #[test]
     fn a_constraint_is_not_removed_from_a_holder_that_is_not_shielded() {
         let added = "<rsc_ticket id='sitegate-T.gates-db' ticket='T' rsc='db'/>";
-        let ungating = |tickets| read(&cib("<primitive id='db'/>", added, tickets), |it| ungate(it, "T"));
+        let ungating =
+            |tickets| read(&cib("<primitive id='db'/>", added, tickets), &[], |it| ungate(it, "T"));
         assert!(ungating("<ticket_state id='T' granted='true'/>").is_err());
         let disable = Action::TargetRole { resource: "db".to_owned(), role: Some("Stopped") };
         assert_eq!(ungating("").unwrap()[0].action, disable);
@@ -371,7 +388,7 @@ mod tests {
             (format!("<master id='g'>{a}</master>"), "rsc-role='Master'", &["Slave for a"]),
         ] {
             let added = format!("<rsc_ticket id='sitegate-T.gates-g' ticket='T' rsc='g' {gated_role}/>");
-            let edits = read(&cib(&resource, &added, ""), |it| ungate(it, "T")).unwrap();
+            let edits = read(&cib(&resource, &added, ""), &[], |it| ungate(it, "T")).unwrap();
             assert_eq!(
                 edits.last().unwrap().action,
                 Action::Delete("//constraints/*[@id='sitegate-T.gates-g']".to_owned())

@@ -2,7 +2,6 @@
 
 use std::fmt::Write as _;
 use std::io;
-use std::time::Duration;
 
 use roxmltree::Node;
 use serde::{Deserialize, Serialize};
@@ -11,7 +10,8 @@ use crate::cib::{Cib, NODES_MAX};
 use crate::constraints::{Gated, expand};
 use crate::gates::{GatedState, Gates};
 use crate::index::{Index, children};
-use crate::timeouts::Timeouts;
+use crate::proof::runs;
+use crate::view::Resource;
 use crate::xml;
 
 /// A ticket to adopt.
@@ -44,16 +44,21 @@ pub(super) fn own_id(ticket: &str, rest: &str) -> String {
 pub(super) struct Reading<'a, 'input> {
     pub(super) cib: Cib,
     pub(super) index: Index<'a, 'input>,
-    pub(super) timeouts: Timeouts,
+    /// Pacemaker's own account of what runs where.
+    resources: &'a [Resource],
     root: Node<'a, 'input>,
 }
 
-pub(super) fn read<T>(text: &str, work: impl FnOnce(&Reading<'_, '_>) -> io::Result<T>) -> io::Result<T> {
+pub(super) fn read<T>(
+    text: &str,
+    resources: &[Resource],
+    work: impl FnOnce(&Reading<'_, '_>) -> io::Result<T>,
+) -> io::Result<T> {
     let cib = Cib::parse(text).map_err(io::Error::other)?;
     let document = xml::document(text, NODES_MAX).map_err(io::Error::other)?;
     let root = document.root_element();
     let index = Index::new(children(root, "configuration").next().expect("the CIB has been parsed"));
-    work(&Reading { cib, timeouts: Timeouts::new(&index), index, root })
+    work(&Reading { cib, index, resources, root })
 }
 
 impl<'a, 'input> Reading<'a, 'input> {
@@ -129,13 +134,13 @@ impl<'a, 'input> Reading<'a, 'input> {
         self.resource(id)?.ancestors().find(is_top)?.attribute("id")
     }
 
-    /// Whether a resource has the state that `gates` allow only with the ticket.
+    /// Whether a resource has the state that `gates` allow only with the ticket, or is on its way into it.
     pub(super) fn runs(&self, gates: &Gates) -> bool {
-        self.cib.nodes.iter().flat_map(|it| &it.history).any(|history| match gates.of(&history.resource) {
-            Some(GatedState::Running) => history.state.is_some(),
-            Some(GatedState::Promoted) => history.state == Some(GatedState::Promoted),
-            None => false,
-        })
+        let mut pending = self.cib.nodes.iter().flat_map(|it| &it.history).filter(|it| it.pending.is_some());
+        self.resources.iter().any(|it| runs(it, gates))
+            || pending.any(|it| {
+                gates.of(&it.resource).is_some_and(|gate| it.state.is_some_and(|state| state <= gate))
+            })
     }
 
     pub(super) fn is_granted(&self, ticket: &str) -> bool {
@@ -145,10 +150,6 @@ impl<'a, 'input> Reading<'a, 'input> {
     pub(super) fn is_active(&self, subject: &Subject) -> io::Result<bool> {
         let is_held = self.is_granted(&subject.ticket) || self.cib.shielded.contains(&subject.ticket);
         Ok(self.runs(&self.gated(subject)?.gates) || is_held)
-    }
-
-    pub(super) fn slowest_stop(&self, subject: &Subject) -> io::Result<Option<(Duration, String)>> {
-        Ok(self.timeouts.slowest(&self.gated(subject)?).map(|(time, id)| (time, id.to_owned())))
     }
 
     pub(super) fn state(&self, ticket: &str) -> Option<Node<'a, 'input>> {

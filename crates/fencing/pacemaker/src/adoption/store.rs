@@ -7,7 +7,8 @@ use tempfile::NamedTempFile;
 
 use super::edits::{Action, Edit};
 use super::reading::{Reading, read};
-use crate::simulation::Simulation;
+use crate::cib::Cib;
+use crate::simulation::{Simulation, with_tickets};
 use crate::tools::{DIRECTORY, NO_SUCH};
 
 pub(super) struct Store {
@@ -26,13 +27,36 @@ impl Store {
     }
 
     pub(super) fn read<T>(&self, work: impl FnOnce(&Reading<'_, '_>) -> io::Result<T>) -> io::Result<T> {
-        read(&self.text()?, work)
+        let text = self.text()?;
+        let status = Self::live().run("crm_simulate", &["--xml-pipe", "--output-as=xml"], &text)?;
+        let status = Simulation::parse_section(&status, "cluster_status").map_err(io::Error::other)?;
+        read(&text, &Vec::from_iter(status.instances.into_values().flatten()), work)
     }
 
     /// The resources that the cluster would run once it is idle.
     pub(super) fn simulate(&self) -> io::Result<Simulation> {
-        let output =
-            Self::live().run("crm_simulate", &["--xml-pipe", "-S", "--output-as=xml"], &self.text()?)?;
+        Self::simulate_text(&self.text()?)
+    }
+
+    /// The resources that the cluster would run if it lost all its tickets, and then got them.
+    pub(super) fn simulate_cold_start(&self) -> io::Result<Simulation> {
+        let (text, stopped) = (self.text()?, NamedTempFile::new()?);
+        let cib = Cib::parse(&text).map_err(io::Error::other)?;
+        let with = |text: &str, is_granted| {
+            with_tickets(text, cib.gated.keys().map(|it| (it, is_granted))).map_err(io::Error::other)
+        };
+        // With this policy, the simulation would lose the nodes too.
+        let revoked = with(&text.replace(r#"loss-policy="fence""#, r#"loss-policy="stop""#), false)?;
+        Self::live().run(
+            "crm_simulate",
+            &["--xml-pipe", "-S", "-Q", "--save-output", &stopped.path().to_string_lossy()],
+            &revoked,
+        )?;
+        Self::simulate_text(&with(&std::fs::read_to_string(stopped.path())?, true)?)
+    }
+
+    fn simulate_text(text: &str) -> io::Result<Simulation> {
+        let output = Self::live().run("crm_simulate", &["--xml-pipe", "-S", "--output-as=xml"], text)?;
         Simulation::parse(&output).map_err(io::Error::other)
     }
 
@@ -67,7 +91,7 @@ impl Store {
         Ok(())
     }
 
-    fn text(&self) -> io::Result<String> {
+    pub(super) fn text(&self) -> io::Result<String> {
         self.run("cibadmin", &["-Q"], "")
     }
 

@@ -50,8 +50,16 @@ impl PacemakerCluster {
 
     /// Whether the cluster still runs the resources of the granted ticket.
     pub(crate) async fn health(&self, tenure: &Tenure, until: Instant) -> Result<Health, PacemakerError> {
-        within(until, async |_| Ok(health(&*self.readings.view(None).await?, &tenure.ticket, tenure.token)))
-            .await
+        within(until, async |_| {
+            let view = self.readings.view(None).await?;
+            Ok(health(
+                &view,
+                &tenure.ticket,
+                tenure.token,
+                &self.services.at_least(&view.cib, &tenure.ticket),
+            ))
+        })
+        .await
     }
 
     /// Describes the effect that a fence would have.
@@ -102,18 +110,22 @@ impl PacemakerCluster {
                 }
                 sleep(POLL_MAX).await;
             };
-            let gates = view.cib.gated_by(ticket);
+            let (gates, mut service) = (view.cib.gated_by(ticket), self.services.at_least(&view.cib, ticket));
+            // The grant may have recorded resources that the ticket no longer gates.
+            let recorded = view.cib.gates_of(ticket);
+            service.primitives.retain(|id, _| gates.of(id).is_some() || recorded.of(id).is_none());
             let mut found = if view.cib.is_granted(ticket) {
-                facts::of_holder(&view, &gates)
+                facts::of_holder(&view, &service)
             } else {
                 match &*self.readings.simulation().await? {
-                    Ok(simulation) => facts::of_standby(simulation, &gates),
+                    Ok(simulation) => facts::of_standby(simulation, &service),
                     Err(error) => {
                         let text = format!("it is not known whether the resources could start: {error}");
                         [("crm_simulate".to_owned(), Fact::Defect { text })].into()
                     }
                 }
             };
+            facts::soften_dependents(&mut found, &gates);
             found.extend([facts::constraints(&view, ticket)]);
             Ok(found)
         })

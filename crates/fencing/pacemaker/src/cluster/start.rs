@@ -17,8 +17,8 @@ use crate::started::{Started, started};
 const STALLED_AFTER: Duration = Duration::from_secs(60);
 
 impl PacemakerCluster {
-    /// Grants `tenure`'s ticket to `owner` for `resource`, and waits until the cluster has started the gated
-    /// resources. If it `is_patient`, the hook has no `within`, and Pacemaker's own timeouts count.
+    /// Grants `tenure`'s ticket to `owner` for `resource`, and waits until the cluster has started its
+    /// service. If it `is_patient`, the hook has no `within`, and Pacemaker's own timeouts count.
     pub(crate) async fn grant(
         &self,
         tenure: &Tenure,
@@ -38,8 +38,14 @@ impl PacemakerCluster {
         while Instant::now() < limit
             && let Ok(view) = timeout_at(limit, self.look(&mut why)).await
         {
-            let is_unmanaged = || why_unmanaged(&view, &view.cib.gates_of(&tenure.ticket)).is_some();
-            match started(&view, &tenure.ticket, tenure.token) {
+            let is_unmanaged =
+                || why_unmanaged(&view, &self.services.at_least(&view.cib, &tenure.ticket)).is_some();
+            match started(
+                &view,
+                &tenure.ticket,
+                tenure.token,
+                self.services.of(&view.cib, &tenure.ticket).as_ref(),
+            ) {
                 Started::Up(_) => return Ok(()),
                 Started::Nothing(_) | Started::Coming(_) if is_inherited && is_unmanaged() => return Ok(()),
                 Started::Nothing(_) if is_reported || is_inherited => return Ok(()),

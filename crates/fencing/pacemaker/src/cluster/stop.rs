@@ -56,7 +56,9 @@ impl PacemakerCluster {
         within(until, async |why| {
             loop {
                 let view = self.look(why).await;
-                let Some(cause) = why_unmanaged(&view, &view.cib.gates_of(ticket)) else { break };
+                let Some(cause) = why_unmanaged(&view, &self.services.at_least(&view.cib, ticket)) else {
+                    break;
+                };
                 *why = PacemakerError::Unmanaged(cause);
                 sleep(POLL_MAX).await;
             }

@@ -38,6 +38,7 @@ pub(super) struct Difference {
 
 /// Two sites with their reports. `ours` is the standby's.
 pub(super) struct Pair<'a> {
+    pub(super) ticket: &'a str,
     pub(super) holder: &'a str,
     pub(super) standby: &'a str,
     pub(super) theirs: &'a Report,
@@ -111,6 +112,12 @@ impl Pair<'_> {
                 Some(Fact::Need { lack, mount: theirs, .. } | Fact::Used { lack, mount: theirs }),
                 Some(Fact::Need { mount, .. } | Fact::Used { mount, .. }),
             ) if lack.is_some() || theirs.len() > mount.len() => Vec::new(),
+            // A site that has just held the ticket reports what it has kept stopped on purpose, without a cause.
+            (_, Some(Fact::Need { lack: Some(lack), .. } | Fact::Used { lack: Some(lack), .. }))
+                if lack.is_empty() =>
+            {
+                Vec::new()
+            }
             (Some(_), Some(Fact::Used { lack: Some(lack), .. })) => {
                 vec![Difference {
                     effect: Effect::LikelyFails,
@@ -182,7 +189,7 @@ impl Pair<'_> {
 
     /// Compares the roles of a cluster's resource that need the ticket at each site, and its role at the standby.
     fn of_gate(&self, id: &str, [theirs, ours, running]: [Option<Role>; 3]) -> Option<Difference> {
-        let Self { holder, standby, .. } = self;
+        let Self { ticket, holder, standby, .. } = self;
         let gates = |role| match role {
             None => "does not gate it",
             Some(Role::Promoted) => "gates its promotion",
@@ -194,7 +201,18 @@ impl Pair<'_> {
             gates(ours)
         );
         let (effect, text) = if theirs.is_some() && running >= theirs {
-            let cure = if theirs == ours { "stop it there" } else { &constraints };
+            let (gated, policy) =
+                if theirs == Some(Role::Promoted) { ("Promoted CLONE", "demote") } else { (id, "stop") };
+            let repair = format!(
+                "run `pcs constraint ticket add {ticket} {gated} loss-policy={policy}` at each site that lacks this constraint"
+            );
+            let cure = if theirs == ours {
+                "stop it there"
+            } else if ours.is_none() {
+                &repair
+            } else {
+                &constraints
+            };
             (Effect::RunsTwice, format!("{id} runs there, and at {holder} too (split brain): {cure}"))
         } else if theirs == ours {
             return None;
@@ -257,7 +275,8 @@ mod tests {
                 )
                 .unwrap()
             });
-        let found = Pair { holder: "paris", standby: "lyon", theirs: &theirs, ours: &ours }.differences();
+        let found = Pair { ticket: "db", holder: "paris", standby: "lyon", theirs: &theirs, ours: &ours }
+            .differences();
         Vec::from_iter(found.iter().map(|it| format!("{:?} {}: {}", it.effect, it.name, it.text))).join("\n")
     }
 

@@ -53,6 +53,9 @@ pub struct Found {
     /// The cluster's resources and this host's units that run booth.
     pub(super) resources: Vec<String>,
     pub(super) units: Vec<String>,
+    /// The orders and colocations that name booth.
+    #[serde(default)]
+    pub(super) constraints: Vec<String>,
     /// Those of the units that are active.
     pub(super) active: Vec<String>,
     pub(super) is_holder: bool,
@@ -77,7 +80,8 @@ impl Order {
                     let refused = |error: std::io::Error| {
                         Failure::new(Exit::Refused, format!("{error}; nothing was changed"))
                     };
-                    found.resources = booth::survey(&self.instance).map_err(refused)?;
+                    booth::Changes { resources: found.resources, constraints: found.constraints } =
+                        booth::survey(&self.instance).map_err(refused)?;
                     found.is_holder = booth::holds_any(&self.tickets).map_err(refused)?;
                 }
             }
