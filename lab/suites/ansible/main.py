@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import Any
 
 from lab import GUEST
+from lab.rig.corosync import corosync_conf
 from lab.rig.hosts import PATIENCE_S, WRITER, Host, Say, start
 from lab.rig.machine import until
 from lab.rig.text import replaced
 from lab.suites.ansible.keys import expect_only_own_keys
 from lab.suites.ansible.lab import AnsibleLab
-from lab.rig.corosync import corosync_conf
 
 DAEMONS = ("sitegate-fenced", "sitegate-deputy", "sitegated", "sitegate-arbitrator")
 ARBITRATOR = {"sitegate_role": "arbitrator"}

@@ -145,7 +145,9 @@ def lose_holder(wiki: Wiki, holder: Host, standby: Host) -> None:
     closed = ["db.closed", "files.closed", "web.closed"]
     until("the host has stopped its services", lambda: holder.out("ls", "/etc/sitegate/handed-back").split() == closed, PATIENCE_S)
     expect(holder.run("pgrep", "apache2|^postgres|mariadbd", check=False).returncode, "nothing runs there")
-    starts = holder.out("systemctl", "show", "--value", "--property=InactiveExitTimestampMonotonic", "--all", "apache2", "postgresql@*", "mariadb")
+    starts = holder.out(
+        "systemctl", "show", "--value", "--property=InactiveExitTimestampMonotonic", "--all", "apache2", "postgresql@*", "mariadb"
+    )
     expect(set(starts.split()) == {"0"}, f"the host has started none of its services at boot: {starts}")
     wiki.newly_lost()
     lab.do("$", "sitegate ticket adopt db")

@@ -12,9 +12,9 @@ from pathlib import Path
 
 from lab.judge.history import read_writes
 from lab.rig.bare_hosts import DESK, InstallLab
+from lab.rig.cib import ledger, on_disk, shop, with_stonith, writer
 from lab.rig.hosts import PATIENCE_S, Host, Say, expect
 from lab.rig.machine import until
-from lab.rig.cib import ledger, on_disk, shop, with_stonith, writer
 from lab.suites.maintenance.sites import LOAD_CIB, Sites
 
 DEFAULT_TIMEOUT_S = 20

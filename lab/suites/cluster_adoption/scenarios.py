@@ -22,7 +22,7 @@ Moment = tuple[str, str]
 # The members run; the resource is shielded; it has the ticket.
 MOMENTS = [
     (CREATE, "systemctl is-active sitegate-deputy"),
-    (CREATE, "cibadmin --query | grep -q 'name=\"sitegate-shielded\" value=\"db\"'"),
+    (CREATE, 'cibadmin --query | grep -q \'name="sitegate-shielded" value="db"\''),
     (ADD, "crm_ticket --ticket books --get-attr sitegate-token"),
 ]
 

@@ -4,12 +4,12 @@ import time
 
 from lab import GUEST, ROOT
 from lab.rig.bare_hosts import InstallLab
+from lab.rig.corosync import corosync_conf
 from lab.rig.hosts import PATIENCE_S, Host, expect
 from lab.rig.machine import until
 from lab.rig.network import Network
 from lab.rig.page import Page
 from lab.rig.text import replaced, substituted
-from lab.rig.corosync import corosync_conf
 
 CLUSTERS = Page(ROOT / "docs/clusters.md")
 NODES = ("a", "b")

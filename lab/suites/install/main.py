@@ -13,6 +13,7 @@ from typing import Any
 
 from lab import GUEST, ROOT
 from lab.rig.bare_hosts import INSTALL, OPERATIONS, SITES, InstallLab
+from lab.rig.corosync import corosync_conf
 from lab.rig.hosts import PATIENCE_S, WRITER, Host, Say, chosen, expect, start_parts
 from lab.rig.machine import until
 from lab.rig.network import Network
@@ -24,7 +25,6 @@ from lab.suites.install.outages import Outages, put_state_on_a_disk
 from lab.suites.install.servers import Gated
 from lab.suites.install.team import team
 from lab.suites.install.workstation import day_two, lost_workstation
-from lab.rig.corosync import corosync_conf
 from lab.suites.systemd.cases import SERVERS, Server
 from lab.suites.workloads.postgres.lab import PostgresLab
 

@@ -11,13 +11,13 @@ from pathlib import Path
 from typing import Any
 
 from lab import GUEST
+from lab.rig.cib import cib
+from lab.rig.corosync import corosync_conf
 from lab.rig.hosts import PATIENCE_S, Host, HostsLab, Say, expect
 from lab.rig.machine import until
 from lab.rig.text import replaced
 from lab.rig.times import Times
-from lab.rig.cib import cib
 from lab.suites.manual.files import PACEMAKER
-from lab.rig.corosync import corosync_conf
 
 # The manual's timers.
 TIMES = Times(1.0, 20.0, 30.0, 3.0)

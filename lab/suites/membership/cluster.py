@@ -22,6 +22,7 @@ def inside(options: Any, ground: Path, say: Any) -> dict[str, Any]:
         change_active_node(lab)
         replace_paris(lab)
         return "rome"
+
     verdict: dict[str, Any] = lab.judged(work)
     journals = shutil.copytree(ground, options.directory / "journals", ignore=all_but_journals)
     return with_verify(verdict, lab.program("sitegate"), [str(path) for path in journals.glob("*/state/journal")], must_prove=True)
@@ -56,8 +57,11 @@ def change_active_node(lab: PacemakerLab) -> None:
 
     # And back in order, with the store.
     lab.boot_node("paris", seat)
-    until("the first node is ready", lambda: seat.has("sitegate-deputy") and seat.answers(
-        "attrd_updater", "--query", "--name", "sitegate-ready", "--node", seat.name), 2 * COMMAND_S_MAX)
+    until(
+        "the first node is ready",
+        lambda: seat.has("sitegate-deputy") and seat.answers("attrd_updater", "--query", "--name", "sitegate-ready", "--node", seat.name),
+        2 * COMMAND_S_MAX,
+    )
     lab.hold(lab.times.expire_s)
     lab.expect_at("paris")
     token = lab.last().token

@@ -117,7 +117,7 @@ def update_mariadb(host: Host) -> None:
     """Installs the server's package again, and holds dpkg up between the unpacking and the configuration."""
     host.run("sh", "-ec", "cd /root; dpkg-repack mariadb-server")
     refusals = "journalctl --quiet --unit=sitegate-replica --grep='package is being installed'"
-    pause = f"timeout {PATIENCE_S} sh -c \"until {refusals}; do sleep 1; done\" && ! pidof mariadbd"
+    pause = f'timeout {PATIENCE_S} sh -c "until {refusals}; do sleep 1; done" && ! pidof mariadbd'
     with ThreadPoolExecutor() as pool:
         update = "dpkg --post-invoke='touch /run/unpacked; until [ -e /run/go ]; do sleep 1; done' --unpack /root/mariadb-server_*.deb"
         unpacking = pool.submit(host.run, "sh", "-ec", update, timeout=2 * PATIENCE_S)
