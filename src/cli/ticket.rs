@@ -105,14 +105,7 @@ struct InForce {
 pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
     let change = &args.change;
     let name = &args.change.ticket;
-    let mut workloads = args.workloads.0.clone();
-    args.options.assign(&mut workloads)?;
-    args.balancer.assign_stop_delays(std::slice::from_ref(name), &mut workloads);
-    let [workload] = &mut workloads[..] else {
-        let flags = KINDS.map(|kind| format!("--{}", kind.flag)).join(", ");
-        return Err(Failure::new(Exit::Usage, format!("say what {name} gates, with one of {flags}")));
-    };
-    workload.kind.on_nodes.map_or(Ok(()), |_| check_label(name.as_str()))?;
+    let workload = &mut args.workload()?;
     let prepares = args.preparation.prepares() && workload.kind.on_nodes.is_none();
     let adopts = args.preparation.adopt;
     if adopts && !prepares {
@@ -205,6 +198,19 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
 }
 
 impl AddTicketArgs {
+    /// What the ticket gates, with its options.
+    fn workload(&self) -> Result<Workload, Failure> {
+        let (name, mut workloads) = (&self.change.ticket, self.workloads.0.clone());
+        self.options.assign(&mut workloads)?;
+        self.balancer.assign_stop_delays(std::slice::from_ref(name), &mut workloads);
+        let Ok([workload]) = <[Workload; 1]>::try_from(workloads) else {
+            let flags = KINDS.map(|kind| format!("--{}", kind.flag)).join(", ");
+            return Err(Failure::new(Exit::Usage, format!("say what {name} gates, with one of {flags}")));
+        };
+        workload.kind.on_nodes.map_or(Ok(()), |_| check_label(name.as_str()))?;
+        Ok(workload)
+    }
+
     fn require_releases(&self, workload: &Workload, members: &[MemberStatus]) -> Result<(), Failure> {
         let has_dependencies = workload.options.with.is_some() || !workload.options.after.is_empty();
         has_dependencies.then(|| releases::require(members, (0, 2), "--with and --after")).transpose()?;

@@ -17,15 +17,13 @@ mod graph;
 pub(crate) mod known;
 
 use at_best::Remarks;
+pub(crate) use graph::Chain;
 use graph::Graph;
 
 /// Each layer of guest or remote nodes needs a further transition.
 const TRANSITIONS_MAX: usize = 4;
 /// A simulation that starts hundreds of resources takes this long on a busy node.
 const SIMULATION_WITHIN: Duration = Duration::from_secs(60);
-
-/// The longest chain of timeouts in a transition, and the resource at its end.
-pub(crate) type Chain = Option<(Duration, String)>;
 
 /// The scheduler's answer for one ticket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -120,10 +120,13 @@ impl Migration<'_> {
             format!("  {} is {holder}, and {}\n", it.name, failover.as_deref().unwrap_or("is moved by hand"))
         });
         Ok(format!(
-            "{head}\n{}Fencing has {} s before it RESETS THE HOST; {}.\n{} holds the CA's key. No member needs it: keep it off them, and back it up.\n",
+            "{head}\n{}Fencing has {} s before it RESETS THE HOST; {}.\n\
+             Keep TCP port {} open between the own addresses of all nodes and the arbitrator; the floating addresses are not used.\n\
+             Scripts that call `booth` or `geostore` now need the package sitegate-booth.\n{} holds the CA's key. No member needs it: keep it off them, and back it up.\n",
             tickets.collect::<String>(),
             self.choices.stop_within.get().as_secs(),
             needed.cause,
+            self.conf.port,
             self.directory.join("pki/ca").display()
         ))
     }

@@ -7,6 +7,7 @@
 
 mod agent;
 mod archive;
+mod binding;
 mod bypass;
 pub mod check;
 mod cluster;

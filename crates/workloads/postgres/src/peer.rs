@@ -14,11 +14,11 @@ use sitegate_host::modes::PRIVATE_FILE;
 use sitegate_replica::store::{View, value};
 use tokio::time::Instant;
 
+use crate::binding;
 use crate::error::{Error, Result};
 use crate::lineage::Lineage;
 use crate::server::Server;
 use crate::sql::{ARCHIVE_SLOT, NAME};
-use crate::tls;
 use crate::wal::Lsn;
 
 const PASSWORD_FILE: &str = "pgpass";
@@ -105,7 +105,7 @@ impl Peer<'_> {
     /// The connection string for other programs, which must not pass for the synchronous standby.
     fn for_programs(self, silence_max_s: u32) -> String {
         let instance = &self.0.instance;
-        let security = if tls::is_required(self.0) { tls::BOUND } else { "" };
+        let security = if binding::is_required(self.0) { binding::BOUND } else { "" };
         let passfile = self.0.state.runtime_file(PASSWORD_FILE).display().to_string();
         format!(
             "host={} port={} user={NAME} dbname=postgres passfile='{}' connect_timeout={CONNECT_WITHIN_S} keepalives_idle=5 \

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tracing::info;
 
+use crate::binding::{BOUND, allows_binding};
 use crate::error::{Error, Result};
 use crate::peer::Peer;
 use crate::server::Server;
@@ -16,11 +17,6 @@ use crate::state::{Flag, State};
 
 /// The file with a certificate and its key.
 pub const CERTIFICATE_FILE: &str = "sitegate.pem";
-/// The libpq parameters for a bound login. Encryption by Kerberos would be preferred, and has no such binding.
-pub(crate) const BOUND: &str = "sslmode=require channel_binding=require gssencmode=disable";
-/// The parameters with which a user chooses another way to secure the connection.
-const OWN_CHOICES: [&str; 6] =
-    ["sslmode", "channel_binding", "gssencmode", "sslcert", "require_auth", "service"];
 
 /// Whether TLS is off and could be turned on, and whether sitegate's certificate hides one that the user has turned on.
 const QUERY: &str = "
@@ -37,19 +33,6 @@ const QUERY: &str = "
 pub fn new_certificate() -> io::Result<String> {
     let made = rcgen::generate_simple_self_signed(["postgres".to_owned()]).map_err(io::Error::other)?;
     Ok(made.cert.pem() + &made.signing_key.serialize_pem())
-}
-
-/// Whether the user's `connection` leaves the login to be bound. `sslmode=require` alone verifies nothing, and agrees
-/// with a binding.
-pub(crate) fn allows_binding(connection: &str) -> bool {
-    let text = connection.replace(['=', '\''], " ");
-    let words = Vec::from_iter(text.split_whitespace());
-    !words.windows(2).any(|pair| OWN_CHOICES.contains(&pair[0]) && pair != ["sslmode", "require"])
-}
-
-/// Whether this site binds its logins.
-pub(crate) fn is_required(server: &Server) -> bool {
-    allows_binding(&server.instance.connection) && server.state.has(Flag::BindsLogins)
 }
 
 /// Makes a new server bind its logins from the first one. A pair that has replicated without that keeps working until
@@ -104,24 +87,4 @@ async fn offer(server: &Server, session: &Session) -> Result<()> {
         server.edit(&settings.map(|(name, _)| name), &[])?;
     }
     server.reload()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_choice_of_security_replaces_the_binding() {
-        for connection in ["", "host=10.0.0.2 port=5433", "port=5433 sslmode = 'require'"] {
-            assert!(allows_binding(connection), "{connection}");
-        }
-        for connection in [
-            "sslmode=verify-full",
-            "port=1 sslmode = disable",
-            "sslmode=require channel_binding=prefer",
-            "sslcert='/a b'",
-        ] {
-            assert!(!allows_binding(connection), "{connection}");
-        }
-    }
 }

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Chain;
 use crate::cib::NODES_MAX;
 use crate::error::ToolError;
 use crate::gates::primitive_of;
 use crate::index::{children, number};
 use crate::xml;
+
+/// The longest chain of timeouts in a transition, and the resource at its end.
+pub(crate) type Chain = Option<(Duration, String)>;
 
 /// The actions by their ids.
 #[derive(Debug)]

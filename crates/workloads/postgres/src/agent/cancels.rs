@@ -42,7 +42,7 @@ impl<'a> Watch<'a> {
         if cancelled != self.cancelled {
             self.cancelled = cancelled;
             standing::note_cancelled(self.state, cancelled).unwrap_or_else(|error| {
-                error!("cannot record the commits that only this server has: {error}")
+                error!("cannot record the commits that only this server has: {error}");
             });
         }
         Ok(())

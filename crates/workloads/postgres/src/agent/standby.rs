@@ -35,7 +35,7 @@ use crate::settings::Settings;
 use crate::sql::Session;
 use crate::state::{Flag, RECOVERY_SIGNAL};
 use crate::wal::Lsn;
-use crate::{bypass, cluster, standing, startup, tls};
+use crate::{binding, bypass, cluster, standing, startup};
 
 /// How often the surroundings of a streaming standby are observed.
 const OBSERVE_EVERY: Duration = Duration::from_secs(5);
@@ -138,8 +138,8 @@ impl<'a> Standby<'a> {
     /// Makes a standby connect again that streams without a bound login, once that is required.
     async fn bind_stream(&self) -> Result<()> {
         let server = self.server;
-        if tls::is_required(server)
-            && !server.read(AUTO_CONF)?.contains(tls::BOUND)
+        if binding::is_required(server)
+            && !server.read(AUTO_CONF)?.contains(binding::BOUND)
             && let Some(_lock) = self.lock().await?
         {
             server.attach(&Peer(server).for_streaming())?;

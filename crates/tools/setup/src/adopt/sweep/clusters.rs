@@ -117,14 +117,14 @@ impl World {
                 it.is_shielded = false;
             }
             Stage::Live(LiveStep::Untie) if it.constraint == Constraint::Added => {
-                it.constraint = Constraint::None
+                it.constraint = Constraint::None;
             }
             Stage::Follow if it.constraint == Constraint::None && !it.is_shielded => {
                 return Err(failure("it gates nothing"));
             }
             Stage::Follow => it.in_force[node] = true,
             Stage::Grant if (0..2).all(|node| it.in_force[node] || self.away == Some((site, node))) => {
-                self.holder = self.holder.or(Some(site))
+                self.holder = self.holder.or(Some(site));
             }
             Stage::Grant => return Err(failure("a node does not keep the deadline")),
             Stage::Prove if it.is_shielded || !holds => return Err(failure("the test proves nothing")),
