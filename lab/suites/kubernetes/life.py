@@ -99,7 +99,7 @@ def undeclared_volume(lab: KubernetesLab) -> None:
         )
     dry_run = "sitegate move shop --to lyon --dry-run 2>&1"
     until("a dry run names the driver", lambda: 'add "local" to' in lab.tiebreak.out("sh", "-c", dry_run, check=False), PATIENCE_S)
-    lab.do("root@tiebreak#", "sitegate move shop --to lyon", 1, "shop/notes")
+    lab.do("root@tiebreak#", "sitegate move shop --to lyon", 1, "before-acquire")
     lab.expect_to_stay(FAILOVER_AFTER_S, shop=BOTH)
     expect(lab.paris.get("pods", "--namespace=shop", "--selector=app=notes")[0]["spec"]["schedulingGates"], "the pod waits")
     file = lab.shared / "desk/hosts/lyon/nodes/fenced.toml"

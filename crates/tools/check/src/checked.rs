@@ -53,6 +53,8 @@ pub enum Topic {
     MissingPackage,
     /// A set-up command has not put a plan in force yet.
     Withheld,
+    /// A ticket has no resource in fenced.toml.
+    LacksPlan,
 }
 
 impl Checked {
@@ -61,12 +63,13 @@ impl Checked {
         self.warnings.push(warning);
     }
 
-    /// This result without the warnings about `topic`.
+    /// This result without the warnings and problems about `topic`.
     #[must_use]
     pub fn without(mut self, topic: Topic) -> Self {
         let dropped: BTreeSet<&String> =
             self.topics.iter().filter(|(it, _)| *it == topic).map(|(_, text)| text).collect();
         self.warnings.retain(|warning| !dropped.contains(warning));
+        self.problems.retain(|problem| !dropped.contains(problem));
         self
     }
 

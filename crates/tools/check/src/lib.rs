@@ -326,9 +326,11 @@ impl<'a> Host<'a> {
                 checked.warnings.push(warning);
                 continue;
             }
-            checked.problems.push(format!(
+            let problem = format!(
                 "ticket {name}: {FENCED_FILE} has no [resource.{name}], so this site cannot fence the ticket and will never acquire it"
-            ));
+            );
+            checked.topics.push((Topic::LacksPlan, problem.clone()));
+            checked.problems.push(problem);
         }
         self.check_silence(checked);
         for name in fence.resources.keys() {

@@ -67,9 +67,11 @@ pub(crate) async fn edit_site(
     let put_in_force = || {
         writes.iter().try_for_each(Write::carry_out).map_err(failed)?;
         DropIns::of(directory, &resources).install()?;
-        // The new resource has no ticket yet: the formation gets it next.
+        // The new resource has no ticket yet: the formation gets it next. A removed one has lost its ticket, but a node's
+        // copy of the formation may lag behind.
         let checked = workload::check_on_host(directory)?
             .without(sitegate_check::Topic::UnusedResource)
+            .without(sitegate_check::Topic::LacksPlan)
             .without(sitegate_check::Topic::Withheld);
         if let Some(problem) = checked.problems.iter().find(|problem| !before.problems.contains(problem)) {
             return Err(
