@@ -181,6 +181,41 @@ def node_without_quorum(lab: Sites) -> None:
     lab.expect_kept()
 
 
+def lost_beside_standby(lab: Sites) -> None:
+    """The only node that is not on standby dies. That is a failure, although the standby keeps the service down."""
+    lab.set_slow(False)
+    lost = lab.other()
+    lab.pcs(f"node standby {' '.join(node.name for node in lab.nodes('paris') if node is not lost)}")
+    lab.settle()
+    lost.end()
+    lab.expect_problem("service-down", "runs none")
+    lab.expect_at("lyon", within_s=2 * PATIENCE_S)
+    lab.revive()
+    lab.pcs("node unstandby --all")
+    lab.expect_healthy()
+    lab.move_to("paris")
+    lab.expect_kept()
+
+
+def cluster_stop_hangs(lab: Sites) -> None:
+    """The group cannot stop until its last member is managed again. The site then hands over."""
+    lab.set_slow(False)
+    nodes, node = lab.nodes("paris"), lab.host_of("mydb") or lab.active()
+    lab.pcs("resource unmanage web")
+    lab.expect_problem("service-unmanaged", "web is unmanaged")
+    lab.on_each(nodes, lambda it: it.sh("systemctl stop --no-block pacemaker"))
+    lab.hold(25)
+    node.sh("kill -0 $(cat /run/writers/mydb.pid) && pcs resource manage web")
+    lab.expect_at("lyon")
+    until("Pacemaker has stopped", lambda: not any(it.sh("pidof pacemakerd || true") for it in nodes), PATIENCE_S)
+    lab.expect_no_reset()
+    lab.on_each(nodes, lambda it: it.sh("systemctl start pacemaker"))
+    lab.expect_joined(nodes)
+    lab.expect_healthy()
+    lab.move_to("paris")
+    lab.expect_kept()
+
+
 def wan_cut_in_maintenance(lab: Sites) -> None:
     """Only a reset stops unmanaged resources, and lyon starts after it."""
     lab.set_slow(False)
@@ -206,6 +241,8 @@ SCENARIOS: dict[str, Callable[[Sites], None]] = {
         restored_cib,
         node_under_repair,
         lost_while_busy,
+        lost_beside_standby,
+        cluster_stop_hangs,
         wan_cut_in_maintenance,
         node_without_quorum,
         clone_replaced,

@@ -76,6 +76,26 @@ def other_maintenance(lab: Sites) -> None:
         lab.expect_kept()
 
 
+def stopped_on_purpose(lab: Sites) -> None:
+    """Each of Pacemaker's ways to stop a resource is a warning. The last one outlasts `failover-after`."""
+    lab.set_slow(False)
+    bans = "; ".join(f"crm_resource --ban --resource shop --node {node.name}" for node in lab.nodes("paris"))
+    for begin, end, words, seconds in (
+        ("pcs resource disable web", "pcs resource enable web", "web is disabled", 0),
+        (bans, "crm_resource --clear --resource shop", "setting in Pacemaker stops mydb", 0),
+        ("pcs property set stop-all-resources=true", "pcs property set stop-all-resources=false", "in Pacemaker", 0),
+        ("crm_ticket --ticket db --standby", "crm_ticket --ticket db --activate", "ticket db is on standby", 0),
+        ("pcs node standby --all", "pcs node unstandby --all", "setting in Pacemaker stops", 40),
+    ):
+        lab.active().sh(begin)
+        lab.expect_problem("service-disabled", words)
+        lab.settle()
+        lab.hold(seconds)
+        expect("service-down" not in [it["id"] for it in lab.problems()], f"`{begin}` is no failure: {lab.problems()}")
+        lab.active().sh(end)
+        lab.expect_kept()
+
+
 def refresh(lab: Sites) -> None:
     for site in ("paris", "lyon"):
         lab.pcs("resource refresh", site)
@@ -130,5 +150,5 @@ def node_added_and_removed(lab: Sites) -> None:
 
 SCENARIOS: dict[str, Callable[[Sites], None]] = {
     scenario.__name__.replace("_", "-"): scenario
-    for scenario in (node_standby, rolling_update, maintenance_mode, other_maintenance, refresh, pushed_cib, node_added_and_removed)
+    for scenario in (node_standby, rolling_update, maintenance_mode, other_maintenance, stopped_on_purpose, refresh, pushed_cib, node_added_and_removed)
 }

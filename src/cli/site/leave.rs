@@ -29,6 +29,8 @@ const RELEASED_WITHIN: Duration = Duration::from_secs(5);
 const REFUSED_FOR: Duration = Duration::from_secs(10);
 /// How long a node in maintenance tries to prove that it runs nothing.
 const PROVEN_WITHIN: Duration = Duration::from_secs(3);
+/// How long the daemons may take to notice that a maintenance has ended.
+const NOTICED_WITHIN: Duration = Duration::from_secs(6);
 /// How long Pacemaker may take to show which nodes are leaving.
 const ANNOUNCED_WITHIN: Duration = Duration::from_secs(30);
 
@@ -89,19 +91,15 @@ pub(super) async fn leave(args: &LeaveArgs) -> Result<(), Failure> {
         }
     }
     match node.filter(|_| host.fenced.roster.is_shared()) {
-        None => hand_over(&host, until).await,
+        None => hand_over(&host, args.before, until).await,
         Some(node) if args.before == Occasion::Removal => disarm_node(&host, &node, until).await,
-        Some(node) if args.before == Occasion::Shutdown => {
-            leave_cluster(&host, &node, Fitness::HostStops, until).await
-        }
-        Some(node) => leave_cluster(&host, &node, Fitness::NoCluster, until).await,
+        Some(node) => leave_cluster(&host, &node, args.before, until).await,
     }
 }
 
 /// Makes the whole site stop its resources and release its tickets.
-async fn hand_over(host: &Host, until: Instant) -> Result<(), Failure> {
-    let in_maintenance = (&ProblemId::ServiceUnmanaged, "Pacemaker does not manage its resources");
-    host.refuse_to_wait_for(in_maintenance, &host.armed().await?).await?;
+async fn hand_over(host: &Host, occasion: Occasion, until: Instant) -> Result<(), Failure> {
+    outlast_maintenance(host, occasion, until).await?;
     host.mark(true)?;
     host.warn_of_stops().await;
     let mut stopped_at = None;
@@ -130,7 +128,7 @@ async fn hand_over(host: &Host, until: Instant) -> Result<(), Failure> {
             match answer {
                 // Pacemaker has to keep running while it may run a gated resource.
                 Ok(()) if Node::of(&host.fenced).is_some() => {
-                    host.refuse_to_wait_for(in_maintenance, &armed).await?;
+                    outlast_maintenance(host, occasion, until).await?;
                 }
                 // The site would retry that stop indefinitely to avoid a reset of this host (docs/resets.md).
                 Ok(()) => {
@@ -155,6 +153,27 @@ async fn hand_over(host: &Host, until: Instant) -> Result<(), Failure> {
     }
 }
 
+/// Fails if all tickets are unmanaged. But if Pacemaker's own stop would wait for the end of that, this waits in its
+/// place, because only a running Pacemaker can hand the tickets over.
+async fn outlast_maintenance(host: &Host, occasion: Occasion, until: Instant) -> Result<(), Failure> {
+    let in_maintenance = (&ProblemId::ServiceUnmanaged, "Pacemaker does not manage its resources");
+    let mut patience = Instant::now();
+    loop {
+        let Err(refusal) = host.refuse_to_wait_for(in_maintenance, &host.armed().await?).await else {
+            return Ok(());
+        };
+        if let Some(node) = Node::of(&host.fenced).filter(|_| occasion == Occasion::PacemakerStop)
+            && node.would_wait().await
+        {
+            patience = Instant::now() + NOTICED_WITHIN;
+        }
+        if Instant::now() >= patience.min(until) {
+            return Err(refusal);
+        }
+        sleep(POLL).await;
+    }
+}
+
 /// Stops everything on a node, and takes the node off its seat's roll. The site keeps its tickets.
 async fn leave_seat(host: &Host, directory: &Path, until: Instant) -> Result<(), Failure> {
     host.mark(true)?;
@@ -174,16 +193,17 @@ async fn leave_seat(host: &Host, directory: &Path, until: Instant) -> Result<(),
 async fn leave_cluster(
     host: &Host,
     node: &Node<'_>,
-    fitness: Fitness,
+    occasion: Occasion,
     until: Instant,
 ) -> Result<(), Failure> {
+    let fitness = if occasion == Occasion::Shutdown { Fitness::HostStops } else { Fitness::NoCluster };
     if node.is_stopped().await {
         host.give_role(fitness).await;
         return print("Pacemaker is not running on this node: nothing to hand over\n");
     }
     let failed = |why| Failure::new(Exit::Unfinished, format!("this node was not drained: {why}"));
     if node.is_last(until.min(Instant::now() + ANNOUNCED_WITHIN)).await.map_err(failed)? {
-        hand_over(host, until).await?;
+        hand_over(host, occasion, until).await?;
     }
     host.give_role(fitness).await;
     node.drain(until).await.map_err(failed)?;

@@ -50,10 +50,19 @@ pub enum ClusterEvent {
     Revoked(Vec<(Name, Token)>),
     /// The resource is not armed here, and its ticket is granted: the cluster may start it here.
     Granted(Name),
-    /// All armed resources that the cluster does not manage now, each with the reason.
-    Unmanaged(BTreeMap<Name, String>),
+    /// All armed resources that are in maintenance now.
+    Maintenance(BTreeMap<Name, Maintenance>),
     /// The start under this token has ended without starting anything. The text is the reason.
     NothingStarted(Name, Token, String),
+}
+
+/// What an operator has done to a service in the cluster. Each text is the reason, as a clause.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Maintenance {
+    /// The cluster would neither start nor stop the service.
+    Unmanaged(String),
+    /// The cluster keeps the service, or a part of it, stopped on purpose.
+    Disabled(String),
 }
 
 /// The nodes of a cluster whose fence daemons each keep the deadlines; empty if only this node has a fence

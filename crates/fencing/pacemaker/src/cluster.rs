@@ -15,7 +15,7 @@ use crate::cached::Readings;
 use crate::change::{Change, What};
 use crate::drain::Marks;
 use crate::error::PacemakerError;
-use crate::maintenance;
+use crate::operator::Operator;
 use crate::proof::Scope;
 use crate::service::known::Services;
 use crate::tools::Tools;
@@ -39,6 +39,7 @@ pub(crate) struct PacemakerCluster {
     viewer: Viewer,
     readings: Arc<Readings>,
     services: Services,
+    operator: Operator,
     notify: Notify,
     watch: Watch,
     attributes: AttributeWriter,
@@ -98,8 +99,9 @@ impl PacemakerCluster {
         let writer = Writer::start(tools.clone(), leases.clone(), roster.clone(), cfg_name.into());
         let watch = Watch::start(tools.clone(), writer.clone(), leases.clone(), *is_seat, Arc::clone(notify));
         let (readings, services) = (Arc::default(), Services::start(tools.clone()));
+        let operator = Operator::start(tools.clone());
         if *is_seat {
-            tokio::spawn(maintenance::follow(
+            tokio::spawn(operator.clone().follow(
                 watch.clone(),
                 Arc::clone(&readings),
                 services.clone(),
@@ -116,6 +118,7 @@ impl PacemakerCluster {
             attributes: AttributeWriter::start(tools.clone()),
             readings,
             services,
+            operator,
             notify: Arc::clone(notify),
             writer,
             watch,

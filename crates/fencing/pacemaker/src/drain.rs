@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 use crate::cib::Version;
 use crate::error::{PacemakerError, ToolError};
 use crate::gates::Gates;
+use crate::maintenance::is_unmanaged;
 use crate::probe::probe_all;
 use crate::proof::{Scope, is_proven, is_unwatched};
 use crate::tools::Tools;
@@ -108,7 +109,8 @@ impl<'a> Node<'a> {
         let mut progress = Instant::now();
         loop {
             let view = View::take(&self.tools).await;
-            if view.as_ref().is_ok_and(|view| view.busy.is_some()) {
+            if view.as_ref().is_ok_and(|view| view.busy.is_some() || awaits_operator(view, Some(&view.here)))
+            {
                 progress = Instant::now();
             }
             let proven = match view {
@@ -121,6 +123,14 @@ impl<'a> Node<'a> {
                 Err(_) => sleep(POLL).await,
             }
         }
+    }
+
+    /// Puts this node in standby, and returns whether the stop of Pacemaker would go on or hang on some node.
+    pub async fn would_wait(&self) -> bool {
+        self.set("standby", "on").await.is_ok()
+            && View::take(&self.tools)
+                .await
+                .is_ok_and(|view| view.busy.is_some() || awaits_operator(&view, None))
     }
 
     async fn prove(&self, view: &View) -> Result<(), PacemakerError> {
@@ -175,6 +185,16 @@ impl<'a> Node<'a> {
     fn marks(&self) -> Marks {
         Marks::new(&self.config.runtime_dir)
     }
+}
+
+/// Whether an idle cluster still runs a managed resource on a node in standby, or on this `node`, because that resource
+/// must stop after an unmanaged one. Pacemaker's own shutdown would wait for the same.
+fn awaits_operator(view: &View, node: Option<&str>) -> bool {
+    let is_drained = |name: &String| {
+        node.is_none_or(|it| it == name) && view.cib.nodes.iter().any(|it| it.name == *name && it.standby)
+    };
+    let active = || view.resources.iter().filter(|it| it.active);
+    active().any(is_unmanaged) && active().any(|it| it.managed && it.on.iter().any(is_drained))
 }
 
 /// The cluster nodes that are online.
@@ -295,5 +315,18 @@ mod tests {
             assert_eq!(Count::of(&status(flags), "a").unwrap(), Some(Count { leaving, staying }), "{flags}");
         }
         assert_eq!(Count::of(&status(""), "b").unwrap(), None, "b has not announced itself yet");
+    }
+
+    #[test]
+    fn only_a_managed_resource_behind_an_unmanaged_one_makes_a_stop_wait() {
+        let (mut view, _) = crate::fixture::running();
+        view.cib.nodes[1].standby = true;
+        assert!(!awaits_operator(&view, None), "nothing is unmanaged");
+        view.resources.push(view.resources[0].clone());
+        view.resources[1].managed = false;
+        assert!(awaits_operator(&view, None) && awaits_operator(&view, Some("paris2")));
+        assert!(!awaits_operator(&view, Some("paris1")));
+        view.resources[0].managed = false;
+        assert!(!awaits_operator(&view, None), "Pacemaker would leave both running");
     }
 }

@@ -6,6 +6,7 @@ use sitegate_backend::{Fact, Facts};
 use sitegate_fence_client::facts::Role;
 use sitegate_fence_client::wire::Name;
 
+use crate::disabled::Disabled;
 use crate::gates::{GatedState, Gates, primitive_of};
 use crate::health::is_given_up;
 use crate::proof::runs;
@@ -37,9 +38,9 @@ pub(crate) fn constraints(view: &View, ticket: &Name) -> (String, Fact) {
 }
 
 /// The holder needs all of `gates`, except those that it keeps stopped on purpose.
-pub(crate) fn of_holder(view: &View, gates: &Gates) -> Facts {
+pub(crate) fn of_holder(view: &View, gates: &Gates, disabled: &Disabled) -> Facts {
     let is_unwanted = |id: &str| {
-        view.instances(id).any(|it| it.disabled)
+        disabled.contains(id)
             || view.busy.is_none()
                 && view.instances(id).all(|it| it.managed && !runs(it, gates))
                 && !is_given_up(view, gates, id)
@@ -104,10 +105,10 @@ mod tests {
     #[test]
     fn holder_excuses_only_what_it_keeps_stopped_on_purpose() {
         let (mut view, gates) = stopped();
-        assert_eq!(lacking(&of_holder(&view, &gates)), "db!");
+        assert_eq!(lacking(&of_holder(&view, &gates, &Disabled::default())), "db!");
         view.cib.nodes[0].online = true;
         view.cib.nodes[0].failures.insert("db".to_owned());
-        assert_eq!(lacking(&of_holder(&view, &gates)), "");
+        assert_eq!(lacking(&of_holder(&view, &gates, &Disabled::default())), "");
     }
 
     #[test]

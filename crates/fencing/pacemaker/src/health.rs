@@ -4,18 +4,28 @@
 use sitegate_backend::Health;
 use sitegate_fence_client::wire::{Name, Token};
 
+use crate::disabled::Disabled;
 use crate::gates::Gates;
-use crate::history::NodeState;
 use crate::maintenance::why_unmanaged;
 use crate::proof::{runs, shown};
 use crate::started::{Started, started};
 use crate::view::View;
 
-pub(crate) fn health(view: &View, ticket: &Name, token: Token, service: &Gates) -> Health {
+pub(crate) fn health(
+    view: &View,
+    ticket: &Name,
+    token: Token,
+    service: &Gates,
+    disabled: &Disabled,
+) -> Health {
     let gates = view.cib.gates_of(ticket);
-    if why_unmanaged(view, service).is_some() {
+    if why_unmanaged(view, service).is_some() || view.cib.is_granted(ticket) && disabled.covers(view, &gates)
+    {
         return Health::Up;
     }
+    let mut service = service.clone();
+    service.primitives.retain(|id, _| !disabled.contains(id));
+    let service = &service;
     let any_runs = view.resources.iter().any(|resource| runs(resource, &gates));
     let stuck = view.resources.iter().find(|it| it.failed && it.blocked && service.of(&it.id).is_some());
     match (started(view, ticket, token, Some(service)), stuck) {
@@ -33,19 +43,11 @@ pub(crate) fn health(view: &View, ticket: &Name, token: Token, service: &Gates) 
     }
 }
 
-/// Whether Pacemaker leaves a primitive stopped because of its failures. It may also be stopped because it needs a
-/// disabled one, whatever its old failures.
+/// Whether Pacemaker leaves a primitive stopped that has failed. Failures of a [`Disabled`] one mean nothing.
 pub(crate) fn is_given_up(view: &View, gates: &Gates, id: &str) -> bool {
-    if view.busy.is_some()
-        || view.instances(id).all(|it| it.disabled)
-        || view.instances(id).any(|it| runs(it, gates))
-    {
-        return false;
-    }
-    let has_failed = |node: &NodeState| node.failures.contains(id);
-    let is_any_disabled = view.resources.iter().any(|it| it.disabled && gates.of(&it.id).is_some());
-    let online = || view.cib.nodes.iter().filter(|node| node.online);
-    online().any(has_failed) && (!is_any_disabled || online().all(has_failed))
+    view.busy.is_none()
+        && !view.instances(id).any(|it| runs(it, gates))
+        && view.cib.nodes.iter().any(|node| node.online && node.failures.contains(id))
 }
 
 #[cfg(test)]
@@ -57,20 +59,32 @@ mod tests {
     use crate::fixture::{running, stopped, ticket};
     use crate::view::Resource;
 
+    fn judge(view: &View, service: &str) -> Health {
+        let service = Gates::parse(service);
+        health(view, &ticket(), Token(7), &service, &Disabled::find(view, &ticket(), &service, None))
+    }
+
+    #[test]
+    fn stop_on_purpose_is_no_failure() {
+        let (mut view, _) = running();
+        view.resources = stopped().0.resources;
+        assert_matches!(judge(&view, "db"), Health::Down(_));
+        view.resources[0].disabled = true;
+        assert_eq!(judge(&view, "db"), Health::Up);
+    }
+
     #[test]
     fn stopped_resource_is_no_failure_in_maintenance() {
         let (mut view, _) = running();
         view.resources = vec![Resource { managed: false, failed: true, ..stopped().0.resources.remove(0) }];
-        assert_eq!(health(&view, &ticket(), Token(7), &Gates::parse("db")), Health::Up);
+        assert_eq!(judge(&view, "db"), Health::Up);
     }
 
     #[test]
     fn dependent_that_has_failed_for_good_is_down() {
         let (mut view, _) = running();
         view.resources.push(Resource { id: "web".to_owned(), ..stopped().0.resources.remove(0) });
-        let is_down = |view: &View| {
-            matches!(health(view, &ticket(), Token(7), &Gates::parse("db web")), Health::Down(_))
-        };
+        let is_down = |view: &View| matches!(judge(view, "db web"), Health::Down(_));
         assert!(!is_down(&view));
         for node in &mut view.cib.nodes {
             node.online = true;
@@ -84,7 +98,7 @@ mod tests {
     #[test]
     fn resource_is_down_only_if_pacemaker_does_not_recover_it() {
         let (mut view, _) = stopped();
-        let of = |view: &View| health(view, &ticket(), Token(7), &Gates::parse("db"));
+        let of = |view: &View| judge(view, "db");
         view.cib
             .tickets
             .insert("T".to_owned(), TicketState { granted: true, token: Some(7), ..TicketState::default() });

@@ -21,6 +21,10 @@ pub(crate) struct NodeState {
     pub(crate) expected_down: bool,
     /// Whether the node keeps the deadlines, according to its deputy.
     pub(crate) ready: bool,
+    /// Whether the node is on standby until its next start. A lasting standby is part of the configuration.
+    pub(crate) standby: bool,
+    /// Whether `shutdown-lock` makes a resource wait for this node.
+    pub(crate) has_locks: bool,
     pub(crate) history: Vec<History>,
     /// The resources that have a fail count here.
     pub(crate) failures: BTreeSet<String>,
@@ -119,6 +123,12 @@ pub(crate) fn node_state(name: &str, state: Node<'_, '_>) -> NodeState {
         remote: state.attribute("remote_node").is_some_and(is_true),
         expected_down: state.attribute("expected") == Some("down"),
         ready: state.descendants().any(|node| node.attribute("name") == Some(READY)),
+        standby: state.descendants().any(|node| {
+            node.attribute("name") == Some("standby") && node.attribute("value").is_some_and(is_true)
+        }),
+        has_locks: state
+            .descendants()
+            .any(|node| node.attribute("shutdown-lock").is_some_and(|it| it != "0")),
         history: history.collect(),
     }
 }

@@ -9,9 +9,9 @@
 //! | the operations | `backend`, `cluster`, `check`, [`drain`] |
 //! | calling Pacemaker | `tools`, `turns`, [`while_armed`] |
 //! | reading the cluster | `view`, `cached`, `cib`, `history`, `simulation`, `service`, `index`, `constraints`, `gates`, `agents`, `timeouts`, [`xml`] |
-//! | judging what was read | `proof`, `settle`, `probe`, `started`, `health`, `maintenance`, `review`, `facts`, `reconcile` |
+//! | judging what was read | `proof`, `settle`, `probe`, `started`, `health`, `disabled`, `maintenance`, `review`, `facts`, `reconcile` |
 //! | writing the CIB | `change`, `writer`, `attributes`, `cfg_name` |
-//! | correcting the CIB | `watch` |
+//! | following the CIB | `watch`, `operator` |
 //! | taking running resources over | [`adoption`] |
 //! | commands for people and hooks | [`commands`] |
 
@@ -27,6 +27,7 @@ mod cib;
 mod cluster;
 pub mod commands;
 mod constraints;
+mod disabled;
 pub mod drain;
 mod error;
 mod exclusive;
@@ -38,6 +39,7 @@ mod health;
 mod history;
 mod index;
 mod maintenance;
+mod operator;
 mod probe;
 mod proof;
 mod reconcile;

@@ -9,14 +9,15 @@ use std::time::Duration;
 use crate::cib::Cib;
 use crate::error::ToolError;
 use crate::gates::{GatedState, Gates};
-use crate::simulation::with_tickets;
+use crate::simulation::{Simulation, with_tickets};
 use crate::tools::{SCRATCH, Tools, parse_on_thread};
 
 mod at_best;
 mod graph;
+pub(crate) mod intent;
 pub(crate) mod known;
 
-use at_best::Remarks;
+use at_best::{Remarks, Switches};
 pub(crate) use graph::Chain;
 use graph::Graph;
 
@@ -45,22 +46,41 @@ pub(crate) struct Scheduler {
 
 impl Scheduler {
     pub(crate) async fn new(tools: &Tools, text: String) -> Result<Self, ToolError> {
-        let prepare = |text: &str| Ok((Cib::parse(text)?, at_best::copy(text)?));
+        let prepare = |text: &str| Ok((Cib::parse(text)?, at_best::copy(text, Switches::Cleared)?));
         let (cib, (settled, remarks)) = parse_on_thread(text, prepare).await?;
-        let mut this = Self { tools: tools.with_limit(SIMULATION_WITHIN), cib, remarks, settled };
+        Self { tools: tools.with_limit(SIMULATION_WITHIN), cib, remarks, settled }.settle(&[]).await
+    }
+
+    /// What the cluster `text` would run if it had no fault and all its nodes, but still the administrator's switches.
+    async fn as_intended(tools: &Tools, text: String) -> Result<Simulation, ToolError> {
+        let prepare = |text: &str| Ok((Cib::parse(text)?, at_best::copy(text, Switches::Kept)?));
+        let (cib, (settled, remarks)) = parse_on_thread(text, prepare).await?;
+        // `shutdown-lock` makes a resource wait for a node that is down on purpose.
+        let lost = cib.nodes.iter().filter(|it| !it.online && !it.remote && !it.has_locks);
+        let returns = Vec::from_iter(lost.map(|it| format!("--node-up={}", it.name)));
+        let this = Self { tools: tools.with_limit(SIMULATION_WITHIN), cib, remarks, settled };
+        let Self { tools, settled, .. } = this.settle(&returns).await?;
+        let status = tools.run("crm_simulate", &["--xml-pipe", "--output-as=xml"], &settled).await?;
+        let parse = |text: &str| Simulation::parse_section(text, "cluster_status");
+        parse_on_thread(status.success("crm_simulate")?, parse).await
+    }
+
+    /// Starts all that can start after the `events`, which are options of `crm_simulate`.
+    async fn settle(mut self, mut events: &[String]) -> Result<Self, ToolError> {
         for _ in 0..TRANSITIONS_MAX {
             let graph;
-            (graph, this.settled) = this.transition(this.settled.clone(), &[], true).await?;
+            (graph, self.settled) = self.transition(self.settled.clone(), &[], Some(events)).await?;
+            events = &[];
             if graph.resources("start").chain(graph.resources("promote")).next().is_none() {
                 break;
             }
         }
-        Ok(this)
+        Ok(self)
     }
 
     /// The service that stops if the cluster loses `tickets`.
     pub(crate) async fn service(&self, tickets: &[&str]) -> Result<Service, ToolError> {
-        let (graph, _) = self.transition(self.settled.clone(), tickets, false).await?;
+        let (graph, _) = self.transition(self.settled.clone(), tickets, None).await?;
         let mut gates = Gates::default();
         tickets.iter().filter_map(|it| self.cib.gated.get(*it)).for_each(|it| gates.join(&it.gates));
         Ok(Service::of(&graph, &gates, &self.remarks))
@@ -68,27 +88,29 @@ impl Scheduler {
 
     /// How long the service of `ticket` may take to start from nothing.
     pub(crate) async fn start(&self, ticket: &str) -> Result<Chain, ToolError> {
-        let (_, stopped) = self.transition(self.settled.clone(), &[ticket], true).await?;
-        let (graph, _) = self.transition(stopped, &[], false).await?;
+        let (_, stopped) = self.transition(self.settled.clone(), &[ticket], Some(&[])).await?;
+        let (graph, _) = self.transition(stopped, &[], None).await?;
         Ok(graph.longest(&["start", "promote", "notify"], |_| true))
     }
 
-    /// The next transition of the cluster `text` with all tickets but the `lost` ones. If it `is_executed`, the CIB after
-    /// it follows.
+    /// The next transition of the cluster `text` with all tickets but the `lost` ones. With `events`, it is executed after them,
+    /// and the CIB after it follows.
     async fn transition(
         &self,
         text: String,
         lost: &[&str],
-        is_executed: bool,
+        events: Option<&[String]>,
     ) -> Result<(Graph, String), ToolError> {
         let failed = |error| ToolError::host("cannot pass files to crm_simulate", error);
         let text = with_tickets(&text, self.cib.gated.keys().map(|it| (it, !lost.contains(&it.as_str()))))?;
         let scratch = tempfile::tempdir_in(SCRATCH).map_err(failed)?;
         let [graph, after] = ["graph", "after"].map(|name| scratch.path().join(name).display().to_string());
-        let work: &[&str] = if is_executed { &["--simulate", "--save-output", &after] } else { &["--run"] };
-        let arguments = [&["--xml-pipe", "--quiet", "--save-graph", &graph], work].concat();
+        let work: &[&str] =
+            if events.is_some() { &["--simulate", "--save-output", &after] } else { &["--run"] };
+        let mut arguments = [&["--xml-pipe", "--quiet", "--save-graph", &graph], work].concat();
+        arguments.extend(events.into_iter().flatten().map(String::as_str));
         self.tools.run("crm_simulate", &arguments, &text).await?.success("crm_simulate")?;
-        let after = is_executed.then(|| fs::read_to_string(&after)).transpose().map_err(failed)?;
+        let after = events.map(|_| fs::read_to_string(&after)).transpose().map_err(failed)?;
         let graph = parse_on_thread(fs::read_to_string(graph).map_err(failed)?, Graph::parse).await?;
         Ok((graph, after.unwrap_or_default()))
     }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_api::ProblemId;
 use sitegate_protocol::{
     Attributes, CheckId, Event, FreeReason, GiveUp, Identity, Incarnation, Note, Order, TicketName, Token,
 };
@@ -116,10 +117,13 @@ impl Lookout {
             .is_some_and(|snapshot| snapshot.tickets.get(ticket).is_some_and(|it| it.is_unmanaged()))
     }
 
-    /// Whether the cluster manager leaves the service of `ticket` to the operator.
+    /// Whether the cluster manager leaves the service of `ticket` to the operator, or has stopped it for one.
     #[must_use]
     pub fn is_in_maintenance(&self, ticket: &TicketName) -> bool {
-        self.handle.latest().is_some_and(|snapshot| snapshot.view.reviews.of(ticket).is_in_maintenance)
+        let is_disabled =
+            |it: &OwnProblem| it.id == ProblemId::ServiceDisabled && it.ticket.as_ref() == Some(ticket);
+        self.shared.site().findings.iter().any(is_disabled)
+            || self.handle.latest().is_some_and(|snapshot| snapshot.view.reviews.of(ticket).is_in_maintenance)
     }
 
     /// Why a failed stop of `ticket` must not reset this host.

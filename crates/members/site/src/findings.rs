@@ -234,6 +234,10 @@ fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Op
         Kind::Unmanaged => {
             (ProblemId::ServiceUnmanaged, format!("{site} neither monitors nor moves {name}, because {why}"))
         }
+        Kind::Disabled => (
+            ProblemId::ServiceDisabled,
+            format!("{name} may serve no clients, and stays at {site}, because {why}"),
+        ),
         Kind::WatchdogFails => (
             ProblemId::WatchdogFails,
             format!("{site} cannot use its watchdog, and so cannot acquire tickets: {why}"),

@@ -77,6 +77,7 @@ const fn words(id: &ProblemId) -> Option<&'static str> {
         ProblemId::SitesDiffer => "{ticket} may not work at {member} after a failover",
         ProblemId::CrashMayReset => "a crash of {ticket} could reset {member}",
         ProblemId::ServiceUnmanaged => "{ticket} is in maintenance at {member}",
+        ProblemId::ServiceDisabled => "{ticket} is stopped on purpose at {member}",
         ProblemId::StopFails => "{member} cannot stop {ticket}",
         ProblemId::PlanBroken => "the fence plan of {ticket} at {member} can no longer run",
         ProblemId::Other(_) => return None,

@@ -180,6 +180,8 @@ open_enum! {
         HandedBack = "handed-back",
         /// Pacemaker does not manage a gated resource at the holder, as in `maintenance-mode`.
         ServiceUnmanaged = "service-unmanaged",
+        /// At the holder, an administrator has made Pacemaker stop a resource of the service.
+        ServiceDisabled = "service-disabled",
     }
 }
 

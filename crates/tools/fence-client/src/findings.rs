@@ -88,6 +88,8 @@ pub enum Kind {
     Fragile,
     /// The cluster manager does not manage the resource now, so nothing may stop it by plan.
     Unmanaged,
+    /// An operator has made the cluster manager stop the service, or a part of it.
+    Disabled,
     /// A kind that this release does not know.
     #[serde(other)]
     Unknown,

@@ -150,8 +150,13 @@ impl Core {
             }
             Completion::Cluster(ClusterEvent::Revoked(tenures)) => self.revoked(tenures),
             Completion::Cluster(ClusterEvent::Granted(resource)) => self.machine.started(&resource),
-            Completion::Cluster(ClusterEvent::Unmanaged(resources)) => {
-                super::supervision::maintenance::report(&resources, &self.plans.config, &mut self.findings);
+            Completion::Cluster(ClusterEvent::Maintenance(resources)) => {
+                super::supervision::maintenance::report(
+                    &resources,
+                    &self.plans.config,
+                    &self.pump,
+                    &mut self.findings,
+                );
             }
             Completion::Cluster(ClusterEvent::NothingStarted(resource, token, why)) => {
                 Monitor::found_down(

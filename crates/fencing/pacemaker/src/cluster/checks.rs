@@ -1,10 +1,12 @@
 //! The operations that change nothing.
 
+use std::time::Duration;
+
 use sitegate_backend::{Fact, Facts, Health};
 use sitegate_fence_client::status::Found;
 use sitegate_fence_client::wire::Name;
 use sitegate_host::clock::unix_ms;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{POLL_MAX, PacemakerCluster, ProofRules, Tenure, within};
 use crate::error::{PacemakerError, ProbeError};
@@ -13,6 +15,9 @@ use crate::probe::probe_all;
 use crate::proof::{gates_something, is_in_scope, is_unwatched, listed, runs, shown};
 use crate::review::review;
 use crate::{check, facts};
+
+/// How long a check waits for the scheduler before it calls a stop a failure.
+const INTENT_WITHIN: Duration = Duration::from_secs(2);
 
 impl PacemakerCluster {
     /// Describes the ticket's resources that run or are allowed to; `None` if there are none.
@@ -52,12 +57,19 @@ impl PacemakerCluster {
     pub(crate) async fn health(&self, tenure: &Tenure, until: Instant) -> Result<Health, PacemakerError> {
         within(until, async |_| {
             let view = self.readings.view(None).await?;
-            Ok(health(
-                &view,
-                &tenure.ticket,
-                tenure.token,
-                &self.services.at_least(&view.cib, &tenure.ticket),
-            ))
+            let Tenure { ticket, token } = tenure;
+            let judge = || {
+                let service = self.services.at_least(&view.cib, ticket);
+                health(&view, ticket, *token, &service, &self.operator.disabled(&view, ticket, &service))
+            };
+            if matches!(judge(), Health::Down(_)) {
+                let _ = timeout(
+                    INTENT_WITHIN.min(until.duration_since(Instant::now()) / 2),
+                    self.operator.renew(&view),
+                )
+                .await;
+            }
+            Ok(judge())
         })
         .await
     }
@@ -115,7 +127,7 @@ impl PacemakerCluster {
             let recorded = view.cib.gates_of(ticket);
             service.primitives.retain(|id, _| gates.of(id).is_some() || recorded.of(id).is_none());
             let mut found = if view.cib.is_granted(ticket) {
-                facts::of_holder(&view, &service)
+                facts::of_holder(&view, &service, &self.operator.disabled(&view, ticket, &service))
             } else {
                 match &*self.readings.simulation().await? {
                     Ok(simulation) => facts::of_standby(simulation, &service),

@@ -51,6 +51,7 @@ impl PacemakerCluster {
                 Started::Nothing(_) if is_reported || is_inherited => return Ok(()),
                 // Taking another view gives the finding time to reach the site before the start ends.
                 Started::Nothing(what) => {
+                    self.operator.note_unstarted(&tenure.ticket, tenure.token);
                     (self.notify)(ClusterEvent::NothingStarted(resource.clone(), tenure.token, what));
                     is_reported = true;
                 }

@@ -1,4 +1,4 @@
-//! A copy of the CIB without the faults and switches that would hide a part of a service from a simulation. No I/O.
+//! A copy of the CIB without the faults that would hide a part of a service from a simulation. No I/O.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -11,20 +11,24 @@ use crate::error::ToolError;
 use crate::index::{Index, children, is_true};
 use crate::xml;
 
-/// The options of resources, nodes and the cluster that keep the scheduler from starting or stopping something.
-const SWITCHES: [&str; 7] = [
-    "target-role",
-    "is-managed",
-    "maintenance",
-    "maintenance-mode",
-    "standby",
-    "shutdown",
-    "stop-all-resources",
-];
+/// The options with which an administrator stops resources, or makes them wait for their node.
+const SWITCHES: [&str; 4] = ["target-role", "standby", "stop-all-resources", "shutdown-lock"];
+/// The options that keep the scheduler from acting at all.
+const FREEZES: [&str; 4] = ["is-managed", "maintenance", "maintenance-mode", "shutdown"];
+/// The prefix of the constraints that `crm_resource --ban` adds.
+const BAN: &str = "cli-ban-";
 /// The prefixes of the node attributes that record faults.
 const FAULTS: [&str; 3] = ["fail-count-", "last-failure-", "#health"];
 /// The prefix of the node attribute with a promotion score.
 const SCORE: &str = "master-";
+
+/// What becomes of the administrator's switches and bans in the copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Switches {
+    Cleared,
+    /// Only they keep a resource stopped then. No node attribute does, because it may stand for a fault, as `pingd` does.
+    Kept,
+}
 
 /// What the copy no longer shows about the primitives.
 #[derive(Debug, Default)]
@@ -34,7 +38,7 @@ pub(super) struct Remarks {
     pub(super) disabled: BTreeSet<String>,
 }
 
-pub(super) fn copy(text: &str) -> Result<(String, Remarks), ToolError> {
+pub(super) fn copy(text: &str, switches: Switches) -> Result<(String, Remarks), ToolError> {
     let document =
         xml::document(text, NODES_MAX).map_err(|why| ToolError::Xml("the CIB cannot be read", why))?;
     let configuration = children(document.root_element(), "configuration").next();
@@ -44,7 +48,9 @@ pub(super) fn copy(text: &str) -> Result<(String, Remarks), ToolError> {
     let attributes =
         Vec::from_iter(promotable.map(|(id, _)| format!("{SCORE}{id}")).chain([READY.to_owned()]));
     let (mut copy, mut done) = (String::new(), 0);
-    for (range, new) in document.descendants().filter_map(|node| replacement(node, text, &attributes)) {
+    for (range, new) in
+        document.descendants().filter_map(|node| replacement(node, text, &attributes, switches))
+    {
         if range.start >= done {
             copy += &text[done..range.start];
             copy += &new;
@@ -55,7 +61,12 @@ pub(super) fn copy(text: &str) -> Result<(String, Remarks), ToolError> {
 }
 
 /// The part of `text` to replace for `node`. Every cluster node gets the `attributes`.
-fn replacement(node: Node<'_, '_>, text: &str, attributes: &[String]) -> Option<(Range<usize>, String)> {
+fn replacement(
+    node: Node<'_, '_>,
+    text: &str,
+    attributes: &[String],
+    switches: Switches,
+) -> Option<(Range<usize>, String)> {
     let set = |name: &str, value: &str| Some((node.attribute_node(name)?.range_value(), value.to_owned()));
     match node.tag_name().name() {
         "cib" => set("have-quorum", "1"),
@@ -64,7 +75,11 @@ fn replacement(node: Node<'_, '_>, text: &str, attributes: &[String]) -> Option<
             set("loss-policy", "stop")
         }
         // Renamed and not removed, because another set may refer to it.
-        "nvpair" if holds_back(node) => set("name", "sitegate-ignored"),
+        "nvpair" if holds_back(node, switches) => set("name", "sitegate-ignored"),
+        "rsc_location" | "rule" if is_lifted(node, switches) => {
+            let score = node.attribute_node("score").or_else(|| node.attribute_node("score-attribute"))?;
+            Some((score.range(), r#"score="0""#.to_owned()))
+        }
         "lrm_resource" if node.children().any(has_failed) => Some((node.range(), String::new())),
         "node" => {
             let id = format!("sitegate-assumed-{}", node.range().start);
@@ -82,14 +97,32 @@ fn replacement(node: Node<'_, '_>, text: &str, attributes: &[String]) -> Option<
     }
 }
 
-fn holds_back(pair: Node<'_, '_>) -> bool {
+/// Whether the copy ignores a location constraint, or a rule of one.
+fn is_lifted(node: Node<'_, '_>, switches: Switches) -> bool {
+    let Some(location) = node.ancestors().find(|it| it.has_tag_name("rsc_location")) else { return false };
+    let mut attributes = node.descendants().filter_map(|it| it.attribute("attribute"));
+    match switches {
+        Switches::Cleared => location.attribute("id").is_some_and(|it| it.starts_with(BAN)),
+        Switches::Kept => {
+            node.attribute("score").is_none_or(|it| it.starts_with('-'))
+                && attributes.any(|it| !it.starts_with('#') || it.starts_with("#health"))
+        }
+    }
+}
+
+fn holds_back(pair: Node<'_, '_>, switches: Switches) -> bool {
     let (name, value) =
         (pair.attribute("name").unwrap_or_default(), pair.attribute("value").unwrap_or_default());
     let is_of_node = pair.ancestors().any(|it| it.has_tag_name("node") || it.has_tag_name("node_state"));
     let is_parameter = !is_of_node && pair.parent().is_some_and(|it| it.has_tag_name("instance_attributes"));
     let is_fault = FAULTS.iter().any(|it| name.starts_with(it))
         || name.starts_with(SCORE) && value.starts_with(['-', '0']);
-    !is_parameter && SWITCHES.contains(&name) || is_of_node && is_fault
+    let is_ignored = match switches {
+        Switches::Cleared => SWITCHES.contains(&name),
+        // In an opt-in cluster, a missing attribute would be a ban too.
+        Switches::Kept => name == "symmetric-cluster",
+    };
+    !is_parameter && (is_ignored || FREEZES.contains(&name)) || is_of_node && is_fault
 }
 
 /// Whether an operation has failed, or has not ended. A probe may find its resource running, stopped or promoted.
@@ -138,6 +171,7 @@ mod tests {
             <lrm_resource id='failed'><lrm_rsc_op id='db_last_failure_0' operation='monitor' interval='9' rc-code='7'/></lrm_resource>
             <lrm_resource id='probed'><lrm_rsc_op id='disk_last_failure_0' operation='monitor' interval='0' rc-code='8'/></lrm_resource>
             </node_state></status></cib>",
+            Switches::Cleared,
         )
         .unwrap();
         xml::document(&copy, 1000).unwrap();
@@ -151,5 +185,22 @@ mod tests {
             [remarks.critical, remarks.disabled].map(|it| Vec::from_iter(it).join(" ")),
             ["db disk", "db report"]
         );
+    }
+
+    #[test]
+    fn switches_and_bans_are_kept_on_request_and_bans_by_attribute_are_not() {
+        let text = "<cib><configuration><constraints>
+            <rsc_location id='cli-ban-db-on-a' node='a' score='-INFINITY'/>
+            <rsc_location id='design'><rule score='-1'><expression attribute='#uname'/></rule></rsc_location>
+            <rsc_location id='ping'><rule score='-2'><expression attribute='pingd'/></rule>
+            <rule score-attribute='pingd'><expression attribute='pingd'/></rule></rsc_location></constraints></configuration>
+            <status><node_state><nvpair name='standby'/><nvpair name='maintenance'/></node_state></status></cib>";
+        let left = |switches| {
+            let (copy, _) = copy(text, switches).unwrap();
+            let all = ["-INFINITY", "-1", "-2", "score-attribute", "standby", "maintenance"];
+            Vec::from_iter(all.into_iter().filter(|it| copy.contains(it))).join(" ")
+        };
+        assert_eq!(left(Switches::Cleared), "-1 -2 score-attribute");
+        assert_eq!(left(Switches::Kept), "-INFINITY -1 standby");
     }
 }

@@ -1,4 +1,4 @@
-//! The scheduler's last answer for each ticket. No hook waits for a simulation.
+//! The scheduler's last answer for each ticket. No hook waits for it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -60,8 +60,16 @@ impl Services {
     /// The resources that `ticket` gates, with their dependents. `None` until the scheduler has answered once.
     pub(crate) fn of(&self, cib: &Cib, ticket: &Name) -> Option<Gates> {
         let mut all = cib.gates_of(ticket);
+        for (id, state) in self.members(cib, ticket)?.primitives {
+            all.primitives.entry(id).or_insert(state);
+        }
+        Some(all)
+    }
+
+    /// The [members](super::Service::members) of the service of `ticket`. `None` until the scheduler has answered once.
+    pub(crate) fn members(&self, cib: &Cib, ticket: &Name) -> Option<Gates> {
         if cib.constraints_of(ticket).is_empty() {
-            return Some(all);
+            return Some(Gates::default());
         }
         let (asked, now) = ((cib.digest, cib.nodes.iter().filter(|it| it.online).count()), Instant::now());
         let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -69,10 +77,7 @@ impl Services {
         if (answer.asked != asked || answer.until <= now) && self.wanted.try_send(ticket.clone()).is_ok() {
             (answer.asked, answer.until) = (asked, now + VALID_FOR);
         }
-        for (id, state) in &answer.members.as_ref()?.primitives {
-            all.primitives.entry(id.clone()).or_insert(*state);
-        }
-        Some(all)
+        answer.members.clone()
     }
 
     /// Like [`of`](Self::of), with only the gated resources until the scheduler has answered.

@@ -275,6 +275,7 @@ const OF_MEMBERS: &[(&str, Fault)] = &[
     ("service-down", |it| it.nodes[PARIS].find(ProblemId::ServiceDown, Some(db()))),
     ("service-unknown", |it| it.nodes[PARIS].find(ProblemId::ServiceUnknown, Some(db()))),
     ("service-unmanaged", |it| it.nodes[PARIS].find(ProblemId::ServiceUnmanaged, Some(db()))),
+    ("service-disabled", |it| it.nodes[PARIS].find(ProblemId::ServiceDisabled, Some(db()))),
     ("dns-update-fails", |it| it.nodes[PARIS].find(ProblemId::DnsUpdateFails, Some(db()))),
     ("runs-without-ticket", |it| it.nodes[LYON].find(ProblemId::RunsWithoutTicket, Some(db()))),
     ("fence-test-failed", |it| it.nodes[LYON].find(ProblemId::FenceTestFailed, Some(db()))),
