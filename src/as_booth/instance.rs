@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use sitegate_api::Client;
 use sitegate_booth::Conf;
-use sitegate_config::{FORMATION_FILE, Formation};
+use sitegate_config::{FORMATION_FILE, Formation, Local, MEMBER_FILE};
 use sitegate_host::diagnostic::{ConfigError, Source};
 
 use super::length::{CONF_NAME_MAX, PATH_MAX, check_length};
@@ -83,7 +83,12 @@ impl Instance {
     }
 
     pub(super) fn places(&self) -> Places {
-        Places::new(read_formation(&self.directory), self.conf())
+        let local = Source::read(&self.directory.join(MEMBER_FILE)).and_then(|it| Local::parse(&it, None));
+        Places::new(
+            read_formation(&self.directory),
+            self.conf(),
+            &local.map(|it| it.booth_addresses).unwrap_or_default(),
+        )
     }
 
     pub(super) fn place(&self) -> PlaceArgs {

@@ -1,9 +1,10 @@
 //! Maps members to addresses, since booth's users and tools do not use names.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
 
 use sitegate_booth::{Conf, Peer};
-use sitegate_config::{Formation, Host, Member, Role};
+use sitegate_config::{Formation, Host, Member, MemberName, Role};
 use sitegate_host::diagnostic::ConfigError;
 use sitegate_host::message::unprefixed;
 
@@ -27,12 +28,17 @@ struct Known {
 }
 
 impl Places {
-    /// Combines an instance's formation.toml and booth.conf. Without formation.toml, members are shown by
-    /// name.
-    pub(super) fn new(formation: Result<Formation, ConfigError>, conf: Result<Conf, ConfigError>) -> Self {
+    /// Combines an instance's formation.toml, booth.conf and `booth-addresses`. Without formation.toml, members are
+    /// shown by name.
+    pub(super) fn new(
+        formation: Result<Formation, ConfigError>,
+        conf: Result<Conf, ConfigError>,
+        given: &BTreeMap<MemberName, Host>,
+    ) -> Self {
         let unread = [conf.as_ref().err(), formation.as_ref().err()];
         let unread = unread.into_iter().flatten().map(ToString::to_string).collect();
-        let members = formation.map(|formation| known(&formation, conf.ok().as_slice())).unwrap_or_default();
+        let members =
+            formation.map(|formation| known(&formation, conf.ok().as_slice(), given)).unwrap_or_default();
         Self { members, unread }
     }
 
@@ -87,12 +93,17 @@ impl Places {
 }
 
 /// All members, each with the address that booth's files have for it.
-fn known(formation: &Formation, confs: &[Conf]) -> Vec<Known> {
+fn known(formation: &Formation, confs: &[Conf], given: &BTreeMap<MemberName, Host>) -> Vec<Known> {
     let of = |member: &Member| {
         let all: Vec<Host> = member.addresses.iter().map(|address| address.host.clone()).collect();
         let own = confs.iter().flat_map(|conf| &conf.peers).find(|peer| all.contains(&peer.host));
         let floating = || confs.iter().find_map(|conf| floating(member, formation, conf));
-        let shown = own.map(|peer| peer.host.clone()).or_else(floating).unwrap_or_else(|| all[0].clone());
+        let shown = given
+            .get(&member.name)
+            .or(own.map(|peer| &peer.host))
+            .cloned()
+            .or_else(floating)
+            .unwrap_or_else(|| all[0].clone());
         let name = member.name.to_string();
         let is_site = member.role == Role::Site;
         Known { name, is_site, shown, all, port: member.addresses[0].port }
@@ -154,7 +165,10 @@ address = ["10.0.0.3"]
         let formation = Formation::parse(&Source::new("formation.toml", FORMATION)).unwrap();
         let conf = "site = 10.0.0.2\nsite = 10.0.0.1\narbitrator = 10.0.0.3\n";
         let conf = Conf::parse(&Source::new("/etc/booth/booth.conf", conf)).unwrap();
-        let places = |confs: &[Conf]| Places { members: known(&formation, confs), unread: Vec::new() };
+        let places =
+            |confs: &[Conf]| Places { members: known(&formation, confs, &[].into()), unread: Vec::new() };
+        let given = [("lyon".parse().unwrap(), Host::Name("floating".to_owned()))].into();
+        assert_eq!(known(&formation, &[], &given)[1].shown.to_string(), "floating");
         let alone = places(&[]).address("paris");
         let places = places(&[conf]);
         assert_eq!(

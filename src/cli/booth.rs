@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use clap::{Args, Subcommand};
-use sitegate_booth::{Became, Choices, Conf, Imported, export, import};
+use sitegate_booth::{Became, Choices, Conf, Imported, export};
 use sitegate_config::{
     Address, DIRECTORY_DEFAULT, FENCED_FILE, FORMATION_FILE, Formation, Host, Local, MEMBER_FILE, MemberName,
 };
@@ -14,7 +14,7 @@ use sitegate_host::modes::{PUBLIC_DIRECTORY, create_directory};
 use sitegate_host::{durable, errln};
 
 use crate::api::place::PlaceArgs;
-use sitegate_setup::booth::Migration;
+use sitegate_setup::booth::{Migration, convert};
 use sitegate_setup::environment::CONFIG_VARIABLE;
 use sitegate_setup::ssh::args::SshArgs;
 use sitegate_terminal::exit::Exit;
@@ -136,7 +136,7 @@ pub(crate) async fn import_booth(args: &ImportArgs) -> Result<(), Failure> {
         place.setup = Some(directory);
         return if dry_run { Ok(()) } else { super::adopted::watch(&place, &[], false).await };
     }
-    let imported = import(&source, &conf, &choices)?;
+    let imported = convert(&source, &conf, &choices, &BTreeMap::new())?;
     show(&imported);
     match &args.out {
         None => print(&imported.formation),

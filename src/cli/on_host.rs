@@ -101,8 +101,8 @@ pub(super) async fn run(command: &OnHostCommand) -> Result<(), Failure> {
         OnHostCommand::WatchHandBack => on_host::watch(&directory()).await,
         OnHostCommand::Cluster => print_json_line(&cluster::describe(&read_json::<Vec<_>>()?)?),
         OnHostCommand::Roster => {
-            let (nodes, dry_run): (Vec<_>, _) = read_json()?;
-            cluster::nodes::set_roster(&directory(), &nodes, dry_run)
+            let (roster, dry_run) = read_json()?;
+            cluster::nodes::set_roster(&directory(), &roster, dry_run)
         }
         OnHostCommand::LeaveSite => cluster::nodes::leave(&directory()),
         OnHostCommand::Booth => print_json_line(&read_json::<Order>()?.carry_out(&directory())?),

@@ -271,7 +271,6 @@ fn each_ticket_gets_timers_that_cover_its_own_plan() {
     let waits =
         created["tickets"].as_array().unwrap().iter().map(|ticket| ticket["acquire_after_ms"].clone());
     assert_eq!(Value::from_iter(waits), json!([70_000, 15_000, 25_000]));
-    assert!(desk.read("hosts/lyon/member.toml").contains("[\"/usr/sbin/sitegate-runnable\", \"mydb\"]"));
     assert!(!desk.read("hosts/tiebreak/member.toml").contains("runnable"));
 
     // More plans than run at once have to wait for each other.

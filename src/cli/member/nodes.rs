@@ -60,13 +60,13 @@ impl Change<'_> {
             return Err(refused("a new node needs the site's certificate")
                 .hint("pass the directory that `sitegate create` wrote with --dir"));
         }
-        let nodes = cluster.nodes();
+        let roster = cluster.roster();
         let set_roster = |host: &Host, dry_run: bool| {
-            host.run("on-host roster", &serde_json::to_vec(&(&nodes, dry_run)).expect("it has only strings"))
+            host.run("on-host roster", &serde_json::to_vec(&(&roster, dry_run)).expect("it has only strings"))
                 .map(drop)
         };
         staying.iter().try_for_each(|host| set_roster(host, true))?;
-        let result = format!("{site} has the nodes {}", nodes.join(", "));
+        let result = format!("{site} has the nodes {}", roster.nodes.join(", "));
         if self.dry_run {
             return wait.print(&format!(
                 "dry run: {}; nothing was changed",

@@ -92,7 +92,7 @@ pub trait Backend: Send + Sync + 'static {
     /// The regular test of a level, if [`Descriptor::is_tested_regularly`](crate::Descriptor::is_tested_regularly).
     fn review(&self, level: &Self::Settings, attempt: Attempt) -> BoxFuture<Review> {
         let found = self.test(level, attempt);
-        Box::pin(async { Review { found: found.await, fragile: None } })
+        Box::pin(async { found.await.into() })
     }
 
     /// Checks the back end's levels against this host. An error refuses a reload. May block for some seconds;
@@ -171,6 +171,14 @@ pub struct Review {
     pub found: Found,
     /// Why the level may fail after a crash of the service, and the cure.
     pub fragile: Option<String>,
+    /// Why the level no longer fits the service that it was written for, and the cure.
+    pub outdated: Option<String>,
+}
+
+impl From<Found> for Review {
+    fn from(found: Found) -> Self {
+        Self { found, fragile: None, outdated: None }
+    }
 }
 
 /// The result of a test by a back end's own helper.

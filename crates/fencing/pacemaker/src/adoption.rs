@@ -9,6 +9,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
+use sitegate_backend::cluster::host_name;
 
 pub mod booth;
 mod edits;
@@ -31,10 +32,16 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 const POLL_EVERY: Duration = Duration::from_millis(300);
 
 /// A cluster, as one of its nodes sees it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Description {
     /// The name of that node.
     pub here: String,
+    /// The name of its host.
+    #[serde(default)]
+    pub host: String,
+    /// The tickets that no constraint names.
+    #[serde(default)]
+    pub ungated: BTreeSet<String>,
     /// All nodes, each with its address in Corosync. Remote nodes are left out.
     pub nodes: BTreeMap<String, Option<String>>,
     /// The nodes that Pacemaker has fenced, or that have left cleanly.
@@ -76,8 +83,12 @@ pub fn describe(subjects: &[Subject]) -> io::Result<Description> {
     store.read(|reading| {
         let seconds =
             |(time, id): (Duration, String)| (time.as_secs() + u64::from(time.subsec_nanos() > 0), id);
+        let is_ungated =
+            |it: &String| [it, &interim(it)].iter().all(|it| !reading.cib.gated.contains_key(*it));
         Ok(Description {
             here,
+            host: host_name(),
+            ungated: BTreeSet::from_iter(subjects.iter().map(|it| it.ticket.clone()).filter(is_ungated)),
             nodes: reading.nodes().map(|(_, name)| (name.to_owned(), addresses.get(name).cloned())).collect(),
             down: reading.nodes().map(|(_, name)| name.to_owned()).filter(|it| reading.is_down(it)).collect(),
             slowest_stop: stop.map(seconds),

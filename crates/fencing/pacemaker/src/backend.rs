@@ -84,14 +84,11 @@ impl Backend for PacemakerBackend {
     }
 
     fn review(&self, level: &Pacemaker, attempt: Attempt) -> BoxFuture<Review> {
-        let rules = rules(level);
+        let (rules, stop_time) = (rules(level), level.stop_time);
         let review = self.operation(level, attempt, move |cluster, tenure, until| async move {
-            cluster.review(&tenure.ticket, rules, until).await
+            cluster.review(&tenure.ticket, rules, stop_time, until).await
         });
-        Box::pin(async {
-            let found = review.await.unwrap_or_else(|why| Found::Failed { why: why.to_string() });
-            Review { found, fragile: None }
-        })
+        Box::pin(async { review.await.unwrap_or_else(|why| Found::Failed { why: why.to_string() }.into()) })
     }
 
     fn warnings(&self, usages: &[Usage<'_, Pacemaker>], context: CheckContext<'_>) -> Vec<String> {

@@ -156,12 +156,16 @@ pub(crate) fn of_cluster(cib: &Cib) -> Option<String> {
     })
 }
 
-/// Warns of cluster nodes without a fence daemon, which keep no deadline.
-fn nodes(cib: &Cib, roster: &Roster) -> Option<String> {
+/// The nodes of a cluster of several that have no fence daemon, and so keep no deadline.
+pub(crate) fn without_daemon<'c>(cib: &'c Cib, roster: &Roster) -> Vec<&'c str> {
     let names = || cib.nodes.iter().filter(|node| !node.remote).map(|node| &node.name);
-    let without: Vec<&str> =
-        names().filter(|name| !roster.nodes.contains(name)).map(String::as_str).collect();
-    (names().count() > 1 && !without.is_empty()).then(|| {
+    let is_several = names().count() > 1;
+    names().filter(|name| is_several && !roster.nodes.contains(name)).map(String::as_str).collect()
+}
+
+fn nodes(cib: &Cib, roster: &Roster) -> Option<String> {
+    let without = without_daemon(cib, roster);
+    (!without.is_empty()).then(|| {
         format!(
             "{UNENFORCED} on {}: if the active node dies, gated resources keep running on the other nodes \
              while another site starts them too (split brain): see docs/pacemaker.md, `Clusters of several nodes`",

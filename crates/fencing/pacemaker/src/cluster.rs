@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_backend::cluster::{ClusterSetup, Notify};
-use sitegate_backend::{Cluster, leases};
+use sitegate_backend::{Cluster, Roster, leases};
 use sitegate_fence_client::wire::{Name, Token};
 use sitegate_host::clock::boot_id;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -40,6 +40,7 @@ pub(crate) struct PacemakerCluster {
     readings: Arc<Readings>,
     services: Services,
     operator: Operator,
+    roster: Roster,
     notify: Notify,
     watch: Watch,
     attributes: AttributeWriter,
@@ -119,6 +120,7 @@ impl PacemakerCluster {
             readings,
             services,
             operator,
+            roster: roster.clone(),
             notify: Arc::clone(notify),
             writer,
             watch,

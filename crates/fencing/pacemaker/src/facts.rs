@@ -48,9 +48,9 @@ pub(crate) fn of_holder(view: &View, gates: &Gates, disabled: &Disabled) -> Fact
     gates.primitives.keys().map(|id| (id.clone(), need(is_unwanted(id).then(String::new), true))).collect()
 }
 
-/// Which of `gates` could not start at a standby. Most agents set their promotion scores only while they run or have the
-/// ticket, so the simulation cannot rule a promotion out, nor the start of anything that may need one.
-pub(crate) fn of_standby(simulation: &Simulation, gates: &Gates) -> Facts {
+/// Which of `gates` could not start at a standby. Most agents set their promotion scores only while they run. So unless a
+/// resource runs now, the simulation cannot rule its promotion out, nor the start of anything that may need one.
+pub(crate) fn of_standby(view: &View, simulation: &Simulation, gates: &Gates) -> Facts {
     let is_promotable = |id: &str| simulation.any(id, |it| it.promotable);
     let awaits_promotion =
         gates.primitives.keys().any(|id| is_promotable(id) && !simulation.any(id, Resource::is_promoted));
@@ -58,7 +58,9 @@ pub(crate) fn of_standby(simulation: &Simulation, gates: &Gates) -> Facts {
         let is_certain =
             !awaits_promotion || is_promotable(id) || simulation.any(id, |it| it.disabled || !it.managed);
         let lack = simulation.why_not(id, *gate).filter(|_| is_certain);
-        (id.clone(), need(lack, !simulation.any(id, |it| it.active)))
+        let mut histories = view.cib.nodes.iter().flat_map(|node| node.history_of(id));
+        let has_run = view.instances(id).any(|it| it.active) && histories.all(|it| it.pending.is_none());
+        (id.clone(), need(lack, has_run || !simulation.any(id, |it| it.active)))
     };
     gates.primitives.iter().map(of_primitive).collect()
 }
@@ -95,7 +97,12 @@ mod tests {
     #[test]
     fn standby_is_unready_only_for_reasons_that_no_promotion_explains() {
         let mut simulation = simulation();
-        let of = |simulation: &Simulation, gates| lacking(&of_standby(simulation, &Gates::parse(gates)));
+        let (mut view, _) = running();
+        view.resources[0].id = "r_db".to_owned();
+        assert_eq!(lacking(&of_standby(&view, &simulation, &Gates::parse("r_db:promoted"))), "r_db!");
+        let view = stopped().0;
+        let of =
+            |simulation: &Simulation, gates| lacking(&of_standby(&view, simulation, &Gates::parse(gates)));
         assert_eq!(of(&simulation, "r_a r_b r_c"), "r_b!");
         assert_eq!(of(&simulation, "r_b r_db:promoted"), "r_db");
         simulation.instances.get_mut("r_b").unwrap()[0].disabled = true;

@@ -1,12 +1,16 @@
 //! The regular test of a level. It reads only the CIB, because a view fails during each election.
 
+use std::time::Duration;
+
+use sitegate_backend::Roster;
 use sitegate_fence_client::status::Found;
 use sitegate_fence_client::wire::Name;
 
-use crate::check::unenforced;
+use crate::check::{unenforced, without_daemon};
 use crate::cib::Cib;
 use crate::error::Unproven;
 use crate::proof::gates_something;
+use crate::service::Chain;
 
 /// Whether a fence of `ticket` could be proven now.
 pub(crate) fn review(cib: &Cib, ticket: &Name, allow_empty: bool) -> Found {
@@ -23,6 +27,18 @@ pub(crate) fn review(cib: &Cib, ticket: &Name, allow_empty: bool) -> Found {
         Some(what) => Found::Untested { what },
         None => Found::Ready { what: String::new() },
     }
+}
+
+/// Why a level that was written for a stop of at most `stop_time` no longer fits. `delay` is what a stop may take now.
+pub(crate) fn outdated(cib: &Cib, roster: &Roster, delay: Chain, stop_time: Duration) -> Option<String> {
+    if let Some(node) = without_daemon(cib, roster).first() {
+        return Some(format!("the node {node} is not in fenced.toml; see `sitegate member add --node`"));
+    }
+    let (time, id) = delay.filter(|(time, _)| *time > stop_time)?;
+    Some(format!(
+        "by Pacemaker's timeouts, {id} may now take {} s to stop; run `sitegate check` on a node there",
+        time.as_secs()
+    ))
 }
 
 fn would_prove(cib: &Cib, ticket: &Name, allow_empty: bool) -> Result<(), Unproven> {
@@ -68,5 +84,18 @@ mod tests {
         assert_eq!(why(&cib, true), "");
         cib.has_quorum = false;
         assert!(why(&cib, true).contains("quorum"));
+    }
+
+    #[test]
+    fn further_node_or_longer_timeout_outdates_the_level() {
+        let cib = running().0.cib;
+        let why = |nodes: &str, seconds| {
+            let roster = Roster { nodes: nodes.split(' ').map(str::to_owned).collect(), here: String::new() };
+            let delay = Some((Duration::from_secs(seconds), "db".to_owned()));
+            outdated(&cib, &roster, delay, Duration::from_secs(25)).unwrap_or_default()
+        };
+        assert_eq!(why("paris1 paris2", 25), "");
+        assert!(why("paris1 paris2", 26).contains("db may now take 26 s"));
+        assert!(why("paris1", 20).contains("node paris2"));
     }
 }

@@ -134,6 +134,13 @@ pub const LOCAL: Table<Local> = Table {
             it => it.socket_group
         ),
         key!(
+            "booth-addresses",
+            "as in booth.conf",
+            "The addresses by which [booth's commands](from-booth.md#booths-commands) and `export booth` name the sites: `{ paris = \"10.0.0.21\" }`.",
+            [],
+            it => it.booth_addresses
+        ),
+        key!(
             "fence-socket",
             "`\"/run/sitegate-fenced/fenced.sock\"`",
             "The fence daemon's socket.",

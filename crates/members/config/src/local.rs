@@ -11,7 +11,7 @@ use sitegate_host::instance::default_path;
 use sitegate_host::log::{Log, LogFormat, parse_filter};
 use sitegate_protocol::TicketName;
 
-use super::address::PORT_DEFAULT;
+use super::address::{Address, Host, PORT_DEFAULT};
 use super::formation::Formation;
 use super::member::{Member, Role};
 use super::names::{MemberName, WrittenTicket};
@@ -57,6 +57,8 @@ pub struct Local {
     pub socket: PathBuf,
     /// The group that may use the socket, if not the daemon's own.
     pub socket_group: Option<SocketGroup>,
+    /// The addresses by which booth's commands know members.
+    pub booth_addresses: BTreeMap<MemberName, Host>,
     /// The users who may only write attributes.
     pub attribute_writers: AttributeWriters,
     /// The Unix socket of sitegate-fenced. Only sites use it.
@@ -169,6 +171,8 @@ struct LocalFile {
     runtime_dir: Option<PathBuf>,
     socket: Option<Spanned<PathBuf>>,
     socket_group: Option<Spanned<SocketGroup>>,
+    #[serde(default)]
+    booth_addresses: BTreeMap<MemberName, Address>,
     fence_socket: Option<Spanned<PathBuf>>,
     listen: Option<List<String>>,
     health_listen: Option<List<String>>,
@@ -245,6 +249,7 @@ impl LocalFile {
             runtime_dir,
             socket,
             socket_group: self.socket_group.map(Spanned::into_inner),
+            booth_addresses: self.booth_addresses.into_iter().map(|(name, it)| (name, it.host)).collect(),
             attribute_writers: resolve_writers(self.attribute_writer, known, source, &mut diagnostics),
             fence_socket,
             health_listen: resolve_health_listen(

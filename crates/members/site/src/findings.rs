@@ -234,6 +234,10 @@ fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Op
         Kind::Unmanaged => {
             (ProblemId::ServiceUnmanaged, format!("{site} neither monitors nor moves {name}, because {why}"))
         }
+        Kind::Outdated => (
+            ProblemId::PlanOutdated,
+            format!("the fence plan of {name} no longer fits the cluster of {site}: {why}"),
+        ),
         Kind::Disabled => (
             ProblemId::ServiceDisabled,
             format!("{name} may serve no clients, and stays at {site}, because {why}"),

@@ -182,6 +182,8 @@ open_enum! {
         ServiceUnmanaged = "service-unmanaged",
         /// At the holder, an administrator has made Pacemaker stop a resource of the service.
         ServiceDisabled = "service-disabled",
+        /// A site's cluster has nodes or timeouts that its fence plan was not written for.
+        PlanOutdated = "plan-outdated",
     }
 }
 

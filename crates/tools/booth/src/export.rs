@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use sitegate_config::{Formation, GrantedTwice, Local, Member, Role, Takeover, Terms};
+use sitegate_config::{Formation, GrantedTwice, Host, Local, Member, Role, Takeover, Terms};
 use sitegate_protocol::{Asked, Comparison, Prerequisite, TicketName};
 
 use crate::import::RUNNABLE;
@@ -29,7 +29,7 @@ pub fn export(formation: &Formation, local: Option<&Local>) -> Exported {
     let port = formation.members.first().map_or(0, |member| member.addresses[0].port);
     writing.say("port", &port.to_string());
     for member in &formation.members {
-        writing.member(member, port);
+        writing.member(member, port, local.and_then(|it| it.booth_addresses.get(&member.name)));
     }
     writing.say("authfile", AUTHFILE);
     writing
@@ -56,13 +56,13 @@ impl Exported {
         }
     }
 
-    fn member(&mut self, member: &Member, port: u16) {
+    fn member(&mut self, member: &Member, port: u16, floating: Option<&Host>) {
         let key = if member.role == Role::Site { "site" } else { "arbitrator" };
-        self.say(key, &member.addresses[0].host.to_string());
+        self.say(key, &floating.unwrap_or(&member.addresses[0].host).to_string());
         if member.addresses.iter().any(|address| address.port != port) {
             self.lost.push(format!("{}: booth requires the same port for all members", member.name));
         }
-        if member.addresses.len() > 1 {
+        if member.addresses.len() > 1 && floating.is_none() {
             self.lost.push(format!(
                 "{}: booth supports one address per member; give a cluster a floating address",
                 member.name

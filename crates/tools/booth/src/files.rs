@@ -87,10 +87,20 @@ pub(crate) fn formation(
 pub(crate) fn member(
     Named { peer, name }: &Named<'_>,
     handlers: &[Handler<'_>],
+    floating: &[&Named<'_>],
 ) -> Result<String, fmt::Error> {
     let mut text = format!("# Settings of this host.\nname = \"{name}\"\n");
     if peer.is_site {
         text.push_str("# For Hawk. It gives every user in this group full control of the tickets:\n# socket-group = \"haclient\"\n");
+    }
+    if !floating.is_empty() {
+        let pair =
+            |it: &&Named<'_>| format!("{} = {}", quoted(it.name.as_str()), quoted(&it.peer.host.to_string()));
+        let pairs = Vec::from_iter(floating.iter().map(pair)).join(", ");
+        writeln!(
+            text,
+            "# The addresses by which booth's commands know the sites.\nbooth-addresses = {{ {pairs} }}"
+        )?;
     }
     write!(
         text,
@@ -107,27 +117,29 @@ pub(crate) fn member(
     Ok(text)
 }
 
-pub(crate) fn fenced(tickets: &[&TicketName], stop_within: Period) -> Result<String, fmt::Error> {
+/// The text of a fenced.toml with these plans.
+pub(crate) fn fenced(plans: &[(&TicketName, String)]) -> Result<String, fmt::Error> {
     /// The default `concurrency`. With more tickets than that, `acquire-after` has to be longer.
     const AT_ONCE: usize = 32;
     let mut text = String::from(
         "# How this site fences: revoke the ticket in Pacemaker, and reboot this host unless Pacemaker confirms in time that\n\
          # all resources have stopped. See docs/pacemaker.md and docs/fencing.md.\n\
-         # Booth allows tickets that no constraint names. Remove `allow-empty` to make that an error.\n",
+         # Booth allows tickets that no constraint names, and so does a level with `allow-empty`.\n",
     );
-    if tickets.len() > AT_ONCE {
-        writeln!(text, "concurrency = {}", tickets.len())?;
+    if plans.len() > AT_ONCE {
+        writeln!(text, "concurrency = {}", plans.len())?;
     }
     text.push_str("\n[log]\nformat = \"journald\"\n");
-    for ticket in tickets {
-        let key = key(ticket);
-        let name = quoted(ticket.as_str());
-        write!(
-            text,
-            "\n[resource.{key}]\nstart = {{ pacemaker = {name} }}\nstop = {{ pacemaker = {name}, within = \"5m\" }}\n\
-             status = {{ pacemaker = {name}, within = \"5s\" }}\nfence = [\n  {{ driver = \"pacemaker\", ticket = {name}, within = \"{stop_within}\", allow-empty = true }},\n  \
-             {{ driver = \"reboot\" }},\n]\n"
-        )?;
-    }
+    plans.iter().try_for_each(|(ticket, plan)| write!(text, "\n[resource.{}]\n{plan}", key(ticket)))?;
     Ok(text)
+}
+
+/// The plan with which `boothd` does only what booth does: a failed service moves no ticket.
+pub(crate) fn plan(ticket: &TicketName, stop_within: Period) -> String {
+    let name = quoted(ticket.as_str());
+    format!(
+        "start = {{ pacemaker = {name} }}\nstop = {{ pacemaker = {name}, within = \"5m\" }}\n\
+         status = {{ pacemaker = {name}, within = \"5s\" }}\nfence = [\n  {{ driver = \"pacemaker\", ticket = {name}, within = \"{stop_within}\", allow-empty = true }},\n  \
+         {{ driver = \"reboot\" }},\n]\n"
+    )
 }

@@ -61,11 +61,39 @@ pub struct Became {
 
 const RTT_MAX: Duration = Duration::from_millis(250);
 
+/// What a migration adds to booth.conf.
+pub struct Additions<'a> {
+    /// The keys of a ticket's plan at a site. The flag says whether the ticket is manual.
+    pub plan: &'a dyn Fn(&MemberName, &TicketName, bool) -> String,
+    /// Whether the sites will get other addresses than those in booth.conf.
+    pub replaces_addresses: bool,
+}
+
+impl std::fmt::Debug for Additions<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Additions").finish_non_exhaustive()
+    }
+}
+
 /// Makes the files from `conf`, which was read from `source`.
 ///
 /// # Errors
 /// The settings that sitegate cannot reproduce.
 pub fn import(source: &Source, conf: &Conf, choices: &Choices) -> Result<Imported, ConfigError> {
+    let plan = |_: &MemberName, ticket: &TicketName, _| files::plan(ticket, choices.stop_within);
+    import_with(source, conf, choices, &Additions { plan: &plan, replaces_addresses: false })
+}
+
+/// Like [`import`], with `additions`. The levels of all sites must have the same limits.
+///
+/// # Errors
+/// The settings that sitegate cannot reproduce.
+pub fn import_with(
+    source: &Source,
+    conf: &Conf,
+    choices: &Choices,
+    additions: &Additions<'_>,
+) -> Result<Imported, ConfigError> {
     let mut diagnostics = Diagnostics::new();
     let file = source.file();
     let mut wrong = |cause: String, hint: &str| diagnostics.add(Diagnostic::of_file(file, cause).hint(hint));
@@ -86,9 +114,14 @@ pub fn import(source: &Source, conf: &Conf, choices: &Choices) -> Result<Importe
     let (Some(heartbeat), true) = (heartbeat, diagnostics.is_empty()) else {
         return diagnostics.finish(None);
     };
-    let names: Vec<&TicketName> = conf.tickets.iter().map(|ticket| &ticket.name).collect();
-    // Without tickets there is nothing to fence.
-    let fenced = (!names.is_empty()).then(|| files::fenced(&names, choices.stop_within).expect(WRITES));
+    let fenced_of = |Named { peer, name }: &Named<'_>| {
+        let plans = conf.tickets.iter().map(|it| (&it.name, (additions.plan)(name, &it.name, it.manual)));
+        // Without tickets there is nothing to fence.
+        (peer.is_site && !conf.tickets.is_empty())
+            .then(|| files::fenced(&Vec::from_iter(plans)).expect(WRITES))
+    };
+    let fenced = named.iter().find_map(fenced_of);
+    let floating = Vec::from_iter(named.iter().filter(|it| it.peer.is_site && additions.replaces_addresses));
     let formation = |acquire_after: &dyn Fn(&Ticket) -> Period| {
         let tickets: Vec<Terms<'_>> =
             conf.tickets.iter().map(|ticket| terms(ticket, acquire_after(ticket))).collect();
@@ -112,8 +145,8 @@ pub fn import(source: &Source, conf: &Conf, choices: &Choices) -> Result<Importe
         .collect();
     let members = named.iter().map(|member| MemberFiles {
         name: member.name.clone(),
-        member: files::member(member, &handlers(conf, member)).expect(WRITES),
-        fenced: fenced.clone().filter(|_| member.peer.is_site),
+        member: files::member(member, &handlers(conf, member), &floating).expect(WRITES),
+        fenced: fenced_of(member),
     });
     let imported = Imported { members: members.collect(), formation: formation(&acquire_after), became };
     // The files are for other hosts, so member.toml is only parsed: the certificates and programs of this

@@ -18,6 +18,6 @@ mod ticket;
 pub use conf::{Conf, Peer};
 pub use export::{Exported, export};
 pub use follow::{HostFiles, follow};
-pub use import::{Became, Choices, Imported, MemberFiles, import};
+pub use import::{Additions, Became, Choices, Imported, MemberFiles, import, import_with};
 pub use read::read;
 pub use ticket::Ticket;

@@ -90,6 +90,8 @@ pub enum Kind {
     Unmanaged,
     /// An operator has made the cluster manager stop the service, or a part of it.
     Disabled,
+    /// The cluster has changed since the plan was derived from it.
+    Outdated,
     /// A kind that this release does not know.
     #[serde(other)]
     Unknown,

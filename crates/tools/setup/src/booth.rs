@@ -7,9 +7,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use sitegate_booth::{Choices, Conf, Imported, import};
-use sitegate_config::{Address, FENCED_FILE, FORMATION_FILE, Formation, MEMBER_FILE, Role};
-use sitegate_host::diagnostic::{Period, Source};
+use sitegate_booth::{Additions, Choices, Conf, Imported, import, import_with};
+use sitegate_config::{Address, FENCED_FILE, FORMATION_FILE, Formation, MEMBER_FILE, MemberName, Role};
+use sitegate_host::diagnostic::{ConfigError, Period, Source};
+use sitegate_protocol::TicketName;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
@@ -17,14 +18,41 @@ use crate::adopt::AdoptArgs;
 use crate::cluster::nodes::with_addresses;
 use crate::cluster::{Cluster, Given, Subject, stop_time};
 use crate::create::deploy::{Deployment, Predecessor};
+use crate::gate::tables;
 use crate::pki::SetupDirectory;
 use crate::risk::RiskArgs;
 use crate::ssh::Host;
 use crate::ssh::args::SshArgs;
+use crate::workload::{Pace, Workload, pacemaker};
 
 pub mod on_host;
 
 use on_host::{Action, Found, Order};
+
+/// Converts booth.conf, with the plans that `create` writes. Without a site's entry in `clusters`, it is not known which
+/// tickets gate nothing there.
+///
+/// # Errors
+/// The settings that sitegate cannot reproduce.
+pub fn convert(
+    source: &Source,
+    conf: &Conf,
+    choices: &Choices,
+    clusters: &BTreeMap<MemberName, Cluster>,
+) -> Result<Imported, ConfigError> {
+    let plan = |site: &MemberName, ticket: &TicketName, is_manual| {
+        let mut workload = Workload::new(&pacemaker::KIND, String::new());
+        workload.options.stop_time = (!clusters.is_empty()).then(|| stop_time(clusters.values()));
+        workload.options.may_be_empty = clusters.get(site).is_none_or(|it| !it.gates(ticket.as_str()));
+        let pace = Pace::Relaxed;
+        tables::resource(
+            workload.kind,
+            &workload.gate(ticket.as_str(), Some(choices.stop_within), pace, is_manual),
+            pace,
+        )
+    };
+    import_with(source, conf, choices, &Additions { plan: &plan, replaces_addresses: !clusters.is_empty() })
+}
 
 /// One run of the command.
 #[derive(Debug)]
@@ -68,7 +96,7 @@ impl Migration<'_> {
         }
         let needed = stop_time(clusters.values());
         self.choices.stop_within = self.stop_within.unwrap_or(needed.within);
-        let imported = import(self.source, self.conf, &self.choices)?;
+        let imported = convert(self.source, self.conf, &self.choices, &clusters)?;
         show(&imported);
         let mut file = Source::new(FORMATION_FILE, &*imported.formation);
         for (site, cluster) in &clusters {
@@ -79,7 +107,7 @@ impl Migration<'_> {
             let mut files = Vec::new();
             for member in &imported.members {
                 let (host, roster) =
-                    (directory.host(&member.name)?, clusters.get(&member.name).map(Cluster::roster));
+                    (directory.host(&member.name)?, clusters.get(&member.name).map(|it| it.roster().table()));
                 files.push((host.join(MEMBER_FILE), member.member.clone()));
                 files.extend(
                     member

@@ -1,8 +1,9 @@
 //! Asks a Pacemaker cluster for its nodes, and for the timeouts from which its timers follow.
 
+use std::collections::BTreeMap;
 use std::net::ToSocketAddrs;
 
-use sitegate_backend::cluster::{host_name, node_of};
+use sitegate_backend::cluster::node_of;
 use sitegate_config::{Address, Formation, Host as HostName, MemberName};
 use sitegate_host::diagnostic::Period;
 use sitegate_pacemaker::adoption::Description;
@@ -13,9 +14,11 @@ use sitegate_terminal::failure::Failure;
 use crate::gate::TimingArgs;
 use crate::ssh::args::SshArgs;
 use crate::ssh::{Host, Reached};
-use crate::workload::{StopTime, Workload, quoted};
+use crate::workload::{StopTime, Workload};
 
 pub mod nodes;
+
+use nodes::Roster;
 
 /// The lease, which outlasts a move of the active node.
 const EXPIRE: Period = Period::from_secs(20);
@@ -27,6 +30,8 @@ const TRANSITION_S: u64 = 5;
 #[derive(Debug)]
 pub struct Cluster {
     description: Description,
+    /// The nodes that are not named like their hosts, by the hosts' names.
+    hosts: BTreeMap<String, String>,
     /// The addresses that were given, and one for each node that had none.
     pub addresses: Vec<Address>,
 }
@@ -34,18 +39,24 @@ pub struct Cluster {
 /// The host's part.
 ///
 /// # Errors
-/// Pacemaker does not answer or lacks a resource, or this node's daemons could not tell its name.
+/// Pacemaker does not answer, or lacks a resource.
 pub fn describe(subjects: &[Subject]) -> Result<Description, Failure> {
-    let refused = |text| Failure::new(Exit::Refused, text);
-    let found = sitegate_pacemaker::adoption::describe(subjects)
-        .map_err(|error| refused(format!("cannot survey the cluster: {error}")))?;
-    let (host, nodes) = (host_name(), Vec::from_iter(found.nodes.keys().cloned()));
-    if nodes.len() > 1 && node_of(&nodes, &host) != Some(&found.here) {
-        let text = format!("the node {} has the host name {host}", found.here);
-        return Err(refused(text)
-            .hint("give it the node's name, or set the site up by hand, with `node` (docs/pacemaker.md)"));
+    sitegate_pacemaker::adoption::describe(subjects)
+        .map_err(|error| Failure::new(Exit::Refused, format!("cannot survey the cluster: {error}")))
+}
+
+/// The nodes among those `seen` that their hosts' names do not lead to, by those names.
+fn renamed(seen: &[Description]) -> Result<BTreeMap<String, String>, String> {
+    let mut hosts = BTreeMap::new();
+    for Description { here, host, nodes, .. } in seen.iter().filter(|it| !it.host.is_empty()) {
+        if let Some(twin) = seen.iter().find(|it| it.host == *host && it.here != *here) {
+            return Err(format!("the nodes {here} and {} have the same host name, {host}", twin.here));
+        }
+        if node_of(&Vec::from_iter(nodes.keys().cloned()), host) != Some(here) {
+            hosts.insert(host.clone(), here.clone());
+        }
     }
-    Ok(found)
+    Ok(hosts)
 }
 
 fn ask(host: &Host, subjects: &[Subject]) -> Result<Description, Failure> {
@@ -129,28 +140,23 @@ impl Cluster {
                 stranger.here, description.here
             )));
         }
+        let hosts = renamed(&seen)
+            .map_err(|why| Failure::new(Exit::Refused, format!("{site}: {why}; nothing was changed")))?;
         ssh.away.nodes.extend(description.down.iter().map(|node| (site.clone(), node.clone())));
         ssh.away.addresses.extend(silent.into_iter().map(|(address, _)| address));
-        Ok(Self { description, addresses })
+        Ok(Self { description, hosts, addresses })
     }
 
-    /// The names of the nodes.
+    /// The names of the nodes and their hosts.
     #[must_use]
-    pub fn nodes(&self) -> Vec<String> {
-        self.description.nodes.keys().cloned().collect()
+    pub fn roster(&self) -> Roster {
+        Roster { nodes: self.description.nodes.keys().cloned().collect(), hosts: self.hosts.clone() }
     }
 
-    /// The table for the end of the site's fenced.toml. A single node needs none.
+    /// Whether a constraint names `ticket`.
     #[must_use]
-    pub fn roster(&self) -> String {
-        let nodes = Vec::from_iter(self.description.nodes.keys().map(|it| quoted(it)));
-        if nodes.len() < 2 {
-            return String::new();
-        }
-        format!(
-            "\n# Every node keeps the deadlines, and their deputies choose the one that runs sitegated.\n[pacemaker]\nnodes = [{}]\nchoose-active = true\n",
-            nodes.join(", ")
-        )
+    pub fn gates(&self, ticket: &str) -> bool {
+        !self.description.ungated.contains(ticket)
     }
 }
 
@@ -196,7 +202,7 @@ pub fn stop_time<'c>(clusters: impl IntoIterator<Item = &'c Cluster>) -> StopTim
         (seconds, cause)
     };
     let (seconds, cause) = clusters.into_iter().map(of_one).max().unwrap_or_default();
-    StopTime { within: Period::from_secs(seconds + TRANSITION_S), cause }
+    StopTime { time: Period::from_secs(seconds), within: Period::from_secs(seconds + TRANSITION_S), cause }
 }
 
 /// Gives the Pacemaker resources among `workloads` the timers that `clusters` need, unless `timing` has others.
@@ -244,16 +250,32 @@ mod tests {
     fn the_slowest_cluster_decides_and_a_slow_start_delays_its_stop() {
         let cluster = |stop, start: Option<u64>| Cluster {
             description: Description {
-                here: String::new(),
-                nodes: [].into(),
-                down: [].into(),
                 slowest_stop: Some((stop, "db".to_owned())),
                 slow_start: start.map(|it| (it, "report".to_owned())),
+                ..Description::default()
             },
+            hosts: [].into(),
             addresses: Vec::new(),
         };
-        let StopTime { within, cause } = stop_time(&[cluster(60, None), cluster(20, Some(90))]);
+        let StopTime { within, cause, .. } = stop_time(&[cluster(60, None), cluster(20, Some(90))]);
         assert_eq!(within, Period::from_secs(115));
         assert_eq!(cause, "db may take 20 s to stop, after waiting 90 s for a start of report");
+    }
+
+    #[test]
+    fn only_hosts_with_other_names_are_listed_and_twins_are_refused() {
+        let seen = |hosts: [&str; 2]| {
+            let nodes = BTreeMap::from(["a", "b"].map(|it| (it.to_owned(), None)));
+            let of = |(here, host): (&String, &str)| Description {
+                here: here.clone(),
+                host: host.to_owned(),
+                nodes: nodes.clone(),
+                ..Description::default()
+            };
+            renamed(&Vec::from_iter(nodes.keys().zip(hosts).map(of)))
+        };
+        assert_eq!(seen(["a.example.net", "vm7"]), Ok([("vm7".to_owned(), "b".to_owned())].into()));
+        assert_eq!(seen(["b", "a"]).unwrap().len(), 2);
+        assert!(seen(["localhost"; 2]).unwrap_err().contains("same host name"));
     }
 }

@@ -162,7 +162,7 @@ fn with_clusters(mut args: CreateArgs) -> Result<CreateArgs, Failure> {
         let (given, kind) =
             known.map_or_else(|| (site.addresses.clone(), Given::Nodes), |it| (it, Given::Known));
         let cluster = Cluster::find(&mut args.ssh, &site.name, &given, kind, &subjects)?;
-        (site.addresses, site.roster) = (cluster.addresses.clone(), cluster.roster());
+        (site.addresses, site.roster) = (cluster.addresses.clone(), cluster.roster().table());
         clusters.push(cluster);
     }
     if !clusters.is_empty() {

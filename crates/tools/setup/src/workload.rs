@@ -24,7 +24,7 @@ mod kind;
 pub(crate) mod kubernetes;
 mod mariadb;
 pub(crate) mod node;
-mod pacemaker;
+pub(crate) mod pacemaker;
 pub(crate) mod patroni;
 mod postgres;
 pub mod replica;

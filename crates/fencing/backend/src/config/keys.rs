@@ -87,6 +87,12 @@ pub const ROSTER: Table<()> = Table {
             [Restart]
         ),
         key!(
+            "hosts",
+            "none",
+            "The nodes' names by their hosts' names, where they differ: `{ vm17 = \"paris1\" }`. Unlike `node`, it is the same on all nodes.",
+            [Restart]
+        ),
+        key!(
             "choose-active",
             "`false`",
             "Whether the deputies [choose the active node](pacemaker.md#the-active-node). Otherwise a clone of `ocf:sitegate:site` must do that.",

@@ -123,6 +123,8 @@ struct RawRoster {
     nodes: List<String>,
     node: Option<String>,
     #[serde(default)]
+    hosts: BTreeMap<String, String>,
+    #[serde(default)]
     choose_active: bool,
 }
 
@@ -556,7 +558,9 @@ impl Check<'_> {
             );
         }
         let nodes = raw.nodes.into_items();
-        let here = raw.node.or_else(|| node_of(&nodes, &host_name()).cloned()).unwrap_or_else(host_name);
+        let (host, hosts) = (host_name(), Vec::from_iter(raw.hosts.keys().cloned()));
+        let named = node_of(&hosts, &host).map(|it| &raw.hosts[it]).or_else(|| node_of(&nodes, &host));
+        let here = raw.node.or_else(|| named.cloned()).unwrap_or(host);
         Roster { nodes, here }
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use sitegate_fence_client::wire::Name;
-use sitegate_host::diagnostic::Spanned;
+use sitegate_host::diagnostic::{Period, Spanned};
 
 use crate::{Descriptor, HookSyntax, Keys, Reach, Reported, Settings};
 
@@ -16,6 +16,8 @@ pub struct Pacemaker {
     pub probe: bool,
     /// Whether the ticket counts as fenced if it gates no resource.
     pub allow_empty: bool,
+    /// The longest stop that the level accepts without a warning; `None` if it was not derived from the cluster.
+    pub stop_time: Option<Duration>,
 }
 
 impl Pacemaker {
@@ -30,8 +32,8 @@ impl Settings for Pacemaker {
         is_tested_regularly: true,
         has_facts: true,
         reach: Reach::Cluster,
-        public_keys: "pacemaker ticket probe allow-empty",
-        ..Descriptor::new("pacemaker", &["ticket", "probe", "allow-empty"])
+        public_keys: "pacemaker ticket probe allow-empty stop-time",
+        ..Descriptor::new("pacemaker", &["ticket", "probe", "allow-empty", "stop-time"])
     };
 
     fn level(keys: &mut Keys<'_>, within: Option<Duration>) -> Result<(Self, Duration), Reported> {
@@ -41,11 +43,17 @@ impl Settings for Pacemaker {
         };
         let probe = keys.get("probe")?.is_some_and(Spanned::into_inner);
         let allow_empty = keys.get("allow-empty")?.is_some_and(Spanned::into_inner);
-        Ok((Self { ticket: ticket.into_inner(), probe, allow_empty }, within))
+        let stop_time = keys.get::<Period>("stop-time")?.map(|it| it.into_inner().get().max(within));
+        Ok((Self { ticket: ticket.into_inner(), probe, allow_empty, stop_time }, within))
     }
 
     fn hook(keys: &mut Keys<'_>) -> Result<Self, Reported> {
-        Ok(Self { ticket: keys.require("pacemaker")?.into_inner(), probe: false, allow_empty: false })
+        Ok(Self {
+            ticket: keys.require("pacemaker")?.into_inner(),
+            probe: false,
+            allow_empty: false,
+            stop_time: None,
+        })
     }
 
     fn subject(&self) -> String {

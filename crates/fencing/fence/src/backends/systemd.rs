@@ -99,9 +99,9 @@ impl Backend for SystemdBackend {
         Box::pin(async {
             match done.await {
                 Err(BackendError::Exited(exited)) if exited.code == i32::from(FRAGILE) => {
-                    Review { found: Found::Ready { what: String::new() }, fragile: Some(exited.tail) }
+                    Review { fragile: Some(exited.tail), ..Found::Ready { what: String::new() }.into() }
                 }
-                done => Review { found: tested(done), fragile: None },
+                done => tested(done).into(),
             }
         })
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use sitegate_backend::{Fact, Facts, Health};
+use sitegate_backend::{Fact, Facts, Health, Review};
 use sitegate_fence_client::status::Found;
 use sitegate_fence_client::wire::Name;
 use sitegate_host::clock::unix_ms;
@@ -13,7 +13,7 @@ use crate::error::{PacemakerError, ProbeError};
 use crate::health::health;
 use crate::probe::probe_all;
 use crate::proof::{gates_something, is_in_scope, is_unwatched, listed, runs, shown};
-use crate::review::review;
+use crate::review::{outdated, review};
 use crate::{check, facts};
 
 /// How long a check waits for the scheduler before it calls a stop a failure.
@@ -103,12 +103,19 @@ impl PacemakerCluster {
         &self,
         ticket: &Name,
         rules: ProofRules,
+        stop_time: Option<Duration>,
         until: Instant,
-    ) -> Result<Found, PacemakerError> {
+    ) -> Result<Review, PacemakerError> {
         if self.is_deputy {
-            return Ok(Found::Ready { what: String::new() });
+            return Ok(Found::Ready { what: String::new() }.into());
         }
-        within(until, async |_| Ok(review(&*self.readings.cib().await?, ticket, rules.allow_empty))).await
+        within(until, async |_| {
+            let cib = self.readings.cib().await?;
+            let outdated =
+                stop_time.and_then(|it| outdated(&cib, &self.roster, self.services.delay(&cib, ticket), it));
+            Ok(Review { outdated, ..review(&cib, ticket, rules.allow_empty).into() })
+        })
+        .await
     }
 
     /// The facts for the comparison with another site.
@@ -130,7 +137,7 @@ impl PacemakerCluster {
                 facts::of_holder(&view, &service, &self.operator.disabled(&view, ticket, &service))
             } else {
                 match &*self.readings.simulation().await? {
-                    Ok(simulation) => facts::of_standby(simulation, &service),
+                    Ok(simulation) => facts::of_standby(&view, simulation, &service),
                     Err(error) => {
                         let text = format!("it is not known whether the resources could start: {error}");
                         [("crm_simulate".to_owned(), Fact::Defect { text })].into()

@@ -9,11 +9,12 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::Scheduler;
+use super::{Chain, Scheduler, Service};
 use crate::cib::Cib;
 use crate::error::ToolError;
 use crate::gates::Gates;
-use crate::tools::Tools;
+use crate::timeouts::slow_start;
+use crate::tools::{Tools, parse_on_thread};
 
 /// A changed configuration is noticed at once. This is for the rest, such as the nodes' attributes.
 const VALID_FOR: Duration = Duration::from_secs(300);
@@ -28,7 +29,8 @@ struct Answer {
     /// The configuration and the online nodes for which the scheduler was last asked, and when to ask again.
     asked: (u64, usize),
     until: Instant,
-    members: Option<Gates>,
+    /// Its `stop` includes the wait for a slow start.
+    service: Option<Service>,
 }
 
 #[derive(Clone, Debug)]
@@ -66,18 +68,27 @@ impl Services {
         Some(all)
     }
 
-    /// The [members](super::Service::members) of the service of `ticket`. `None` until the scheduler has answered once.
+    /// The [members](Service::members) of the service of `ticket`. `None` until the scheduler has answered once.
     pub(crate) fn members(&self, cib: &Cib, ticket: &Name) -> Option<Gates> {
+        self.service(cib, ticket).map(|it| it.members)
+    }
+
+    /// How long it may take until the service of `ticket` has stopped, if a slow start is under way.
+    pub(crate) fn delay(&self, cib: &Cib, ticket: &Name) -> Chain {
+        self.service(cib, ticket)?.stop
+    }
+
+    fn service(&self, cib: &Cib, ticket: &Name) -> Option<Service> {
         if cib.constraints_of(ticket).is_empty() {
-            return Some(Gates::default());
+            return Some(Service::default());
         }
         let (asked, now) = ((cib.digest, cib.nodes.iter().filter(|it| it.online).count()), Instant::now());
         let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
-        let answer = answers.entry(ticket.clone()).or_insert(Answer { asked, until: now, members: None });
+        let answer = answers.entry(ticket.clone()).or_insert(Answer { asked, until: now, service: None });
         if (answer.asked != asked || answer.until <= now) && self.wanted.try_send(ticket.clone()).is_ok() {
             (answer.asked, answer.until) = (asked, now + VALID_FOR);
         }
-        answer.members.clone()
+        answer.service.clone()
     }
 
     /// Like [`of`](Self::of), with only the gated resources until the scheduler has answered.
@@ -88,11 +99,14 @@ impl Services {
 
 /// Takes each ticket off `tickets` once it has its answer.
 async fn ask(tools: &Tools, tickets: &mut Vec<Name>, answers: &Answers) -> Result<(), ToolError> {
-    let scheduler = Scheduler::new(tools, tools.stdout("cibadmin", &["-Q"]).await?).await?;
+    let text = tools.stdout("cibadmin", &["-Q"]).await?;
+    let (_, start) = parse_on_thread(text.clone(), |text| Cib::parse_with(text, slow_start)).await?;
+    let (scheduler, start) = (Scheduler::new(tools, text).await?, start.unwrap_or_default().0);
     while let Some(ticket) = tickets.last() {
-        let members = scheduler.service(&[ticket.as_str()]).await?.members;
+        let mut service = scheduler.service(&[ticket.as_str()]).await?;
+        service.stop = service.stop.map(|(time, id)| (time + start, id));
         if let Some(answer) = answers.lock().unwrap_or_else(PoisonError::into_inner).get_mut(ticket) {
-            answer.members = Some(members);
+            answer.service = Some(service);
         }
         tickets.pop();
     }

@@ -276,6 +276,7 @@ const OF_MEMBERS: &[(&str, Fault)] = &[
     ("service-unknown", |it| it.nodes[PARIS].find(ProblemId::ServiceUnknown, Some(db()))),
     ("service-unmanaged", |it| it.nodes[PARIS].find(ProblemId::ServiceUnmanaged, Some(db()))),
     ("service-disabled", |it| it.nodes[PARIS].find(ProblemId::ServiceDisabled, Some(db()))),
+    ("plan-outdated", |it| it.nodes[PARIS].find(ProblemId::PlanOutdated, Some(db()))),
     ("dns-update-fails", |it| it.nodes[PARIS].find(ProblemId::DnsUpdateFails, Some(db()))),
     ("runs-without-ticket", |it| it.nodes[LYON].find(ProblemId::RunsWithoutTicket, Some(db()))),
     ("fence-test-failed", |it| it.nodes[LYON].find(ProblemId::FenceTestFailed, Some(db()))),

@@ -1,18 +1,47 @@
 //! Changes the nodes of a site in its files.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
+use serde::{Deserialize, Serialize};
 use sitegate_config::{Address, FENCED_FILE, MemberName};
 use sitegate_host::diagnostic::{ConfigError, Source};
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
-use toml_edit::{Array, Item, TableLike, value};
+use toml_edit::{Array, InlineTable, Item, TableLike, value};
 
 use crate::drafts::editable;
 use crate::join::error::failed;
 use crate::join::running::reload;
 use crate::join::write::Write;
 use crate::systemctl::{UnitState, suffix, systemctl};
+
+/// The keys of `[pacemaker]` that follow from a cluster.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Roster {
+    /// The names of the nodes.
+    pub nodes: Vec<String>,
+    pub(super) hosts: BTreeMap<String, String>,
+}
+
+impl Roster {
+    /// The table for the end of the site's fenced.toml. A single node needs none.
+    #[must_use]
+    pub fn table(&self) -> String {
+        if self.nodes.len() < 2 {
+            return String::new();
+        }
+        let hosts = self.hosts().map(|it| format!("hosts = {it}\n")).unwrap_or_default();
+        format!(
+            "\n# Every node keeps the deadlines, and their deputies choose the one that runs sitegated.\n[pacemaker]\nnodes = {}\n{hosts}choose-active = true\n",
+            Array::from_iter(&self.nodes)
+        )
+    }
+
+    fn hosts(&self) -> Option<InlineTable> {
+        (!self.hosts.is_empty()).then(|| self.hosts.iter().collect())
+    }
+}
 
 /// The text of a formation.toml in which `site` has `addresses`.
 ///
@@ -45,11 +74,11 @@ pub fn with_addresses(
     Ok(document.to_string())
 }
 
-/// Puts a new list of `nodes` in force on this one. A restart of the fence daemon fences nothing.
+/// Puts a new `roster` in force on this node. A restart of the fence daemon fences nothing.
 ///
 /// # Errors
 /// The deputies do not choose the active node here, or a daemon refuses the file.
-pub fn set_roster(directory: &Path, nodes: &[String], dry_run: bool) -> Result<(), Failure> {
+pub fn set_roster(directory: &Path, roster: &Roster, dry_run: bool) -> Result<(), Failure> {
     let file = Source::read(&directory.join(FENCED_FILE))?;
     let mut document = editable(&file)?;
     if document.get("pacemaker").and_then(|it| it.get("choose-active")?.as_bool()) != Some(true) {
@@ -61,7 +90,8 @@ pub fn set_roster(directory: &Path, nodes: &[String], dry_run: bool) -> Result<(
     if dry_run {
         return Ok(());
     }
-    document["pacemaker"]["nodes"] = value(Array::from_iter(nodes));
+    document["pacemaker"]["nodes"] = value(Array::from_iter(&roster.nodes));
+    document["pacemaker"]["hosts"] = roster.hosts().map_or(Item::None, value);
     let text = document.to_string();
     (text != file.text()).then(|| Write::over(&file, text).carry_out()).transpose().map_err(failed)?;
     // Restart even without a change, since an earlier run may have been interrupted here.

@@ -101,11 +101,15 @@ pub struct TicketOptions {
     /// How old a copy of files may be for its site to take over.
     pub(crate) max_lag: Option<Period>,
     pub(crate) stop_time: Option<StopTime>,
+    /// Whether the ticket may gate nothing in a cluster.
+    pub(crate) may_be_empty: bool,
 }
 
 /// How long a stop may take, according to the service's own timeouts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StopTime {
+    /// The sum of its timeouts.
+    pub time: Period,
     /// The time limit for the first fence level.
     pub within: Period,
     /// The cause of the limit, as a clause.

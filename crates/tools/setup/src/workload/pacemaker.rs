@@ -24,7 +24,7 @@ pub(crate) const KIND: Kind = Kind {
     terms: String::new,
     hooks,
     level,
-    checks,
+    checks: |_| String::new(),
     preparation: |Gate { ticket, subject, .. }| {
         format!(
             "run `pcs constraint ticket add {ticket} {subject} loss-policy=stop`, which stops it; --adopt needs no stop, and also \
@@ -61,21 +61,16 @@ status = {{ pacemaker = {ticket}, within = "5s" }}
     )
 }
 
-fn level(Gate { ticket, fence_within, .. }: &Gate<'_>) -> String {
+fn level(Gate { ticket, fence_within, options, .. }: &Gate<'_>) -> String {
+    let (remark, derived) = options.stop_time.as_ref().map_or_default(|it| {
+        (" `health` warns once its timeouts outgrow `stop-time`.", format!(r#", stop-time = "{}""#, it.time))
+    });
     format!(
-        r#"  # `within` must exceed the slowest stop in the cluster.
-  {{ driver = "pacemaker", ticket = {}, within = "{fence_within}" }},
+        r#"  # `within` must exceed the slowest stop in the cluster.{remark}
+  {{ driver = "pacemaker", ticket = {}, within = "{fence_within}"{derived}{} }},
 "#,
-        quoted(ticket)
-    )
-}
-
-fn checks(gate: &Gate<'_>) -> String {
-    format!(
-        r#"# The site takes the ticket only if its cluster could run the resource.
-before-acquire = {{ command = ["/usr/sbin/sitegate-runnable", {}], within = "10s" }}
-"#,
-        quoted(gate.subject)
+        quoted(ticket),
+        if options.may_be_empty { ", allow-empty = true" } else { "" }
     )
 }
 

@@ -13,7 +13,7 @@ fn reads_tickets_of_pacemaker() {
     let config = with(&format!("{START}\nfence = [{LEVEL}]")).unwrap();
     let resource = &config.resources[&db()];
     let ticket = Name::new("ticket-A").unwrap();
-    let settings = Pacemaker { ticket: ticket.clone(), probe: false, allow_empty: false };
+    let settings = Pacemaker { ticket: ticket.clone(), probe: false, allow_empty: false, stop_time: None };
     assert_eq!(resource.start.as_ref().unwrap().driver.settings(), Some(&settings));
     assert_eq!(levels(&resource.plan.levels), [(settings, Duration::from_secs(20))]);
     assert_eq!(config.cluster_tickets("pacemaker"), [(db(), ticket)].into());

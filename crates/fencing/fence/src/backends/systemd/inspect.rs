@@ -169,10 +169,10 @@ pub(super) async fn test(call: &Call, tickets: &Path, until: Instant) -> Result<
     let unproven = forecast.unproven().next().map(|(_, warning)| warning);
     let Forecast { snapshot: Snapshot { found, table, .. }, errors, warnings, fragile } = forecast;
     if !errors.is_empty() {
-        return Ok(Review { found: Found::Failed { why: errors.join("; ") }, fragile: None });
+        return Ok(Found::Failed { why: errors.join("; ") }.into());
     }
     if let Some(what) = unproven {
-        return Ok(Review { found: Found::Untested { what }, fragile: None });
+        return Ok(Found::Untested { what }.into());
     }
     let mut phrases = vec![format!("would stop and kill {}", found.all.join(", "))];
     let awaited: Vec<&str> =
@@ -181,7 +181,7 @@ pub(super) async fn test(call: &Call, tickets: &Path, until: Instant) -> Result<
         phrases.push(format!("the stop commands of {} must succeed within the limit", awaited.join(", ")));
     }
     phrases.extend(warnings.iter().map(|warning| format!("WARNING: {warning}")));
-    Ok(Review { found: Found::Ready { what: phrases.join("; ") }, fragile: fragile.into_values().next() })
+    Ok(Review { fragile: fragile.into_values().next(), ..Found::Ready { what: phrases.join("; ") }.into() })
 }
 
 async fn snapshot(call: &Call, ledger: &Ledger, until: Instant) -> Result<Snapshot, SystemdError> {

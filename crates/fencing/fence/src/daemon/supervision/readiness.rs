@@ -35,7 +35,7 @@ const PROCESS_COST: usize = 34;
 const TEST_WITHIN: Duration = Duration::from_secs(10);
 const KINDS: [Kind; 2] = [Kind::NotReady, Kind::PlanWouldFail];
 /// The findings that refuse nothing, and do not depend on whether the resource runs.
-const RISKS: [Kind; 2] = [Kind::Unproven, Kind::Fragile];
+const RISKS: [Kind; 3] = [Kind::Unproven, Kind::Fragile, Kind::Outdated];
 
 #[derive(Debug, Default)]
 pub(crate) struct Readiness {
@@ -97,10 +97,10 @@ impl Readiness {
     pub(crate) fn end(&mut self, tested: Vec<Tested>, pump: &Pump, findings: &mut Findings) {
         let round = self.round.take().unwrap_or_default();
         let counts = |it: &Tested| round.contains(&it.ticket) && is_at_rest(pump, &it.ticket);
-        for Tested { ticket, failure: why, fails_start, unproven, fragile } in
+        for Tested { ticket, failure: why, fails_start, unproven, fragile, outdated } in
             tested.into_iter().filter(counts)
         {
-            for (kind, risk) in RISKS.into_iter().zip([unproven, fragile]) {
+            for (kind, risk) in RISKS.into_iter().zip([unproven, fragile, outdated]) {
                 match risk {
                     Some(why) if findings.restate(kind, Some(&ticket), None, &why) => warn!(%ticket, "{why}"),
                     None if why.is_none() => drop(findings.end(&[kind], Some(&ticket))),
@@ -157,7 +157,7 @@ async fn test(round: Vec<(Name, Resource, bool)>, launcher: &Launcher) -> Vec<Te
     let mut tested = Vec::new();
     for (name, resource, mut why, mut unproven) in hooks.unwrap_or_default() {
         let fails_start = why.is_some();
-        let mut fragile = None;
+        let (mut fragile, mut outdated) = (None, None);
         for level in Vec::from_iter(resource.plan.drivers().filter(|it| it.descriptor().is_tested_regularly))
         {
             let began = Instant::now();
@@ -165,6 +165,7 @@ async fn test(round: Vec<(Name, Resource, bool)>, launcher: &Launcher) -> Vec<Te
                 launcher.attempt(Verb::Test, name.clone(), boot_ns(), Role::REGULAR_TEST, TEST_WITHIN);
             let review = level.review(attempt).await;
             fragile = fragile.or(review.fragile.filter(|_| resource.plan.certain()));
+            outdated = outdated.or(review.outdated);
             match review.found {
                 Found::Failed { why: failure } if began.elapsed() < TEST_WITHIN / 2 => {
                     why = why.or(Some(failure));
@@ -173,7 +174,7 @@ async fn test(round: Vec<(Name, Resource, bool)>, launcher: &Launcher) -> Vec<Te
                 _ => {}
             }
         }
-        tested.push(Tested { ticket: name, failure: why, fails_start, unproven, fragile });
+        tested.push(Tested { ticket: name, failure: why, fails_start, unproven, fragile, outdated });
     }
     tested
 }

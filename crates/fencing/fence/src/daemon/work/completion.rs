@@ -27,6 +27,7 @@ pub(crate) struct Tested {
     pub(crate) unproven: Option<String>,
     /// Why a crash of its service could end in a reset. That refuses nothing either.
     pub(crate) fragile: Option<String>,
+    pub(crate) outdated: Option<String>,
 }
 
 /// How many completions may wait for the loop, which takes them all in one turn. A sender that finds the
