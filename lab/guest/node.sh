@@ -2,9 +2,9 @@
 # A node of a real cluster, from inside its namespaces (pacemaker_node.py): corosync and Pacemaker on copies of /etc, /usr and /var that
 # vanish with it. Ready when DIRECTORY/ready exists.
 #
-#   node.sh NAME SITE DIRECTORY "NODE=ADDRESS …"       without nodes: no cluster
+#   node.sh NAME DIRECTORY       without DIRECTORY/corosync.conf: no cluster
 set -euo pipefail
-name=$1 site=$2 directory=$3 nodes=$4
+name=$1 directory=$2
 lab=$(cd "$(dirname "$0")" && pwd)
 mount --make-rprivate /
 mount -t tmpfs tmpfs /run
@@ -29,43 +29,13 @@ cp "$lab/ocf_writer.sh" /usr/lib/ocf/resource.d/lab/Writer
 cp "$lab/fence_lab.sh" /usr/sbin/fence_lab
 cp "$lab/../../conf/pacemaker/site" /usr/lib/ocf/resource.d/sitegate/site
 install -D "$lab/node_systemctl.sh" /run/for-deputy/systemctl
-{
-    echo "totem {
-        version: 2
-        cluster_name: $site
-        transport: knet
-        crypto_cipher: none
-        crypto_hash: none
-        token: 1000
-    }"
-    echo "logging {
-        to_logfile: yes
-        logfile: $directory/corosync.log
-        to_syslog: no
-    }"
-    echo "quorum {
-        provider: corosync_votequorum"
-    if [ "$(wc -w <<<"$nodes")" = 2 ]; then echo "        two_node: 1
-        wait_for_all: 0"; fi
-    echo "    }
-    nodelist {"
-    id=0
-    for node in $nodes; do
-        id=$((id + 1))
-        echo "        node {
-            name: ${node%%=*}
-            nodeid: $id
-            ring0_addr: ${node#*=}
-        }"
-    done
-    echo "    }"
-} >/etc/corosync/corosync.conf
-if [ -z "$nodes" ]; then
+if [ ! -e "$directory/corosync.conf" ]; then
     # An arbitrator.
     touch "$directory/ready"
     sleep infinity &
     wait
 fi
+cp "$directory/corosync.conf" /etc/corosync/
 corosync
 PCMK_logfile="$directory/pacemaker.log" pacemakerd >"$directory/pacemakerd.log" 2>&1 &
 until crm_mon -1 2>/dev/null | grep -q Online:; do sleep 1; done

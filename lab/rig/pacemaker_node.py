@@ -8,8 +8,8 @@ import time
 import xml.etree.ElementTree as ElementTree
 
 from lab import GUEST
+from lab.rig.cluster import corosync_conf
 from lab.rig.machine import until
-from lab.rig.network import address
 
 BOOT_S_MAX = 90
 ANSWER_S_MAX = 10
@@ -29,11 +29,13 @@ class PacemakerNode:
         """`cluster`: all nodes of its site, itself among them."""
         shutil.rmtree(self.directory, ignore_errors=True)
         self.directory.mkdir(parents=True)
-        nodes = " ".join(f"{node.name}={address(node.place)}" for node in cluster)
+        if cluster:
+            logging = f"logging {{\nto_logfile: yes\nlogfile: {self.directory}/corosync.log\nto_syslog: no\n}}\n"
+            (self.directory / "corosync.conf").write_text(corosync_conf(self.site, cluster, 1000, waits_for_all=False) + logging)
         with open(self.directory / "node.log", "ab") as log:
             self.outer = subprocess.Popen(
                 [*self.network.enter(self.place), "unshare", "--mount", "--ipc", "--uts", "--pid", "--fork", "--kill-child",
-                 "--mount-proc", str(GUEST / "node.sh"), self.name, self.site, str(self.directory), nodes],
+                 "--mount-proc", str(GUEST / "node.sh"), self.name, str(self.directory)],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
 
     def up(self):

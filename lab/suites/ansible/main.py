@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from lab import GUEST
-from lab.rig.corosync import corosync_conf
+from lab.rig import cluster
 from lab.rig.hosts import PATIENCE_S, WRITER, Host, Say, start
 from lab.rig.machine import until
 from lab.rig.text import replaced
@@ -100,13 +100,12 @@ def set_up_clusters(lab: AnsibleLab) -> None:
     agent = (GUEST / "ocf_writer.sh").read_text()
     agent = replaced(agent, '--quiet) || return "$OCF_ERR_GENERIC"', "--quiet) || OCF_RESKEY_writes=/dev/null token=0")
     for node in (*lab.nodes("paris"), lab.hosts["lyon"]):
-        node.put("/etc/corosync/corosync.conf", corosync_conf(node.site, [each for each in lab.nodes(node.site) if each.name != "paris3"]))
-        node.put("/usr/lib/ocf/resource.d/lab/Writer", agent, 0o755)
+        cluster.furnish(node, node.site, [each for each in lab.nodes(node.site) if each.name != "paris3"])
+        node.put(cluster.WRITER_AGENT, agent, 0o755)
     lab.lay_out(list(lab.members))
-    lab.on_each(lab.listed()[:-1], lambda node: node.run("systemctl", "enable", "--now", "corosync", "pacemaker"))
+    cluster.start(lab.nodes("paris")[:2], [lab.hosts["lyon"]])
 
     def add_resource(node: Host) -> None:
-        until(f"{node.site} is a cluster", lambda: "Online:" in node.out("crm_mon", "-1", check=False), PATIENCE_S)
         node.run("pcs", "property", "set", "stonith-enabled=false", "dc-deadtime=5s")
         node.run("pcs", "resource", "defaults", "update", "resource-stickiness=100")
         parameters = ["ticket=db", f"site={node.site}", "writer=/srv/lab/writer.py", "writes=/srv/lab/writes"]
@@ -318,14 +317,10 @@ def node_added(lab: AnsibleLab) -> None:
     with undisturbed(lab, restarts=True):
         new.boot()
         for node in lab.nodes("paris"):
-            node.run("sh", "-c", 'echo "$0" >/etc/corosync/corosync.conf', corosync_conf("paris", lab.nodes("paris")))
+            node.write(cluster.CONFIGURATION, cluster.corosync_conf("paris", lab.nodes("paris")))
         first.run("corosync-cfgtool", "-R")
         new.run("systemctl", "enable", "--now", "corosync", "pacemaker")
-        until(
-            "paris3 is online",
-            lambda: any("Online:" in line and new.name in line for line in new.out("crm_mon", "-1", check=False).splitlines()),
-            PATIENCE_S,
-        )
+        cluster.expect_online(lab.nodes("paris"))
         lab.members[new.name] = {"sitegate_member": "paris"}
         lab.playbook()
         expect_converged(lab)

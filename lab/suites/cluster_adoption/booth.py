@@ -72,20 +72,48 @@ def replaced(lab: Clusters) -> None:
     lab.move_and_cut(*HOLDERS)
 
 
-def on_disk(lab: Clusters) -> None:
-    """The server runs on a promoted disk, and is ordered after booth's group. The first import fails, and restores that order."""
+def set_up_on_disk(lab: Clusters) -> str:
+    """The server runs on a promoted disk, and is ordered after booth's group. At each site, one host has another name than its node."""
     command = set_up(lab)
     for site in FLOATING:
         lab.nodes(site)[0].sh("pcs constraint order booth-booth-group then served id=after-booth && crm_resource --wait")
+    return command
+
+
+def on_disk(lab: Clusters) -> None:
+    command = set_up_on_disk(lab)
+    with lab.without_gap(db="paris"):
+        lab.do("$", command, says="disk may take 300 s to stop", within_s=SLOW_S)
+    lab.move_to("lyon")
+    node = lab.active()
+    listed = node.sh("ln -s /usr/bin/sitegate /run/booth && /run/booth list")
+    expect(f"db, leader: {FLOATING['lyon']}" in listed, f"booth's commands show the floating address: {listed}")
+    exported = node.sh("sitegate export booth 2>&1")
+    expect(all(f'site = "{it}"' in exported for it in FLOATING.values()), f"the export has the floating addresses: {exported}")
+
+
+def on_disk_with_faults(lab: Clusters) -> None:
+    """The first import fails, and restores the order. Then the clusters change, and lose a node and a site."""
+    command = set_up_on_disk(lab)
     with lab.without_gap(db="paris"):
         lab.do("$", f"{command} --dry-run", says="would remove booth from the constraint after-booth")
         lab.do("$", "sed -i.good 's|/bin/true|/bin/false|' booth.conf")
         lab.do("$", f"{command} || test $? -gt 0", says="all changes are undone", within_s=SLOW_S)
         expect(all(' id="after-booth"' in it for it in lab.configuration()), "the order is back")
-        lab.do("$", f"mv booth.conf.good booth.conf; {command}", says="disk may take 300 s to stop", within_s=SLOW_S)
-    for site in ("lyon", "paris"):
-        lab.move_to(site)
+        lab.do("$", f"mv booth.conf.good booth.conf; {command}", says="SITEGATE OK", within_s=SLOW_S)
+        lab.pcs("resource update disk op demote timeout=200s", "lyon")
+        lab.expect_problem("plan-outdated", "disk may now take 410 s to stop")
+        lab.pcs("resource update disk op demote timeout=90s", "lyon")
         lab.expect_healthy()
+    (lab.host_of("mydb") or lab.active()).end()
+    until("Pacemaker has fenced the node", lambda: lab.shot, PATIENCE_S)
+    lab.expect_at("paris")
+    lab.revive()
+    for site in ("lyon", "paris"):
+        lab.expect_healthy()
+        lab.move_to(site)
+    lab.expect_healthy()
+    lab.move_and_cut("db", within_s=SLOW_S)
 
 
 def moments(command: str) -> list[Moment]:

@@ -11,11 +11,11 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from lab.judge.history import read_writes
+from lab.rig import cluster
 from lab.rig.bare_hosts import DESK, InstallLab
 from lab.rig.cib import ledger, on_disk, shop, with_stonith, writer
 from lab.rig.hosts import PATIENCE_S, Host, Say, expect
-from lab.rig.machine import until
-from lab.suites.maintenance.sites import LOAD_CIB, Sites
+from lab.suites.maintenance.sites import Sites
 
 DEFAULT_TIMEOUT_S = 20
 # A writer on a busy machine may stall for this long.
@@ -42,7 +42,7 @@ class Clusters(Sites, Bare):
         stopped, unpromoted = ("Started", "Started") if site == "paris" or has_booth else ("Stopped", "Unpromoted")
         if self.options.scenarios == "year":
             return with_stonith(shop(site, self.options.slow, stopped), "")
-        if self.options.scenarios == "booth-disk":
+        if self.options.scenarios.startswith("booth-disk"):
             return with_stonith(*on_disk("db", site))
         meta = f'<meta_attributes id="mydb-meta"><nvpair id="mydb-role" name="target-role" value="{stopped}"/></meta_attributes>'
         mydb = writer("mydb", "db", site, timeout_s=DEFAULT_TIMEOUT_S).replace("<operations>", f"{meta}<operations>")
@@ -59,19 +59,18 @@ class Clusters(Sites, Bare):
             host.put("/etc/writer-token", "1\n")
         self.boot()
         self.on_each([host for host in self.hosts.values() if host is not self.desk], self.install_package)
-        self.on_each(self.all_nodes(), lambda node: node.sh(f"{LOAD_CIB} && systemctl enable --now corosync pacemaker"))
-        self.expect_online()
+        if self.options.scenarios.startswith("booth-disk"):
+            for node in (self.hosts["paris2"], self.hosts["lyon1"]):
+                node.sh(f"echo vm{node.place} >/etc/hostname && hostname vm{node.place}")
+        cluster.start(self.nodes("paris"), self.nodes("lyon"))
 
     @staticmethod
     def install_package(host: Host) -> None:
         host.sh(f"rm -f /var/lib/man-db/auto-update; dpkg --install {DESK}/packages/sitegate_*.deb")
 
     def expect_online(self) -> None:
-        def is_online(site: str) -> bool:
-            names = " ".join(node.name for node in self.nodes(site))
-            return all(f"Online: [ {names} ]" in node.out("crm_mon", "-1", check=False) for node in self.nodes(site))
-
-        until("all nodes are online", lambda: is_online("paris") and is_online("lyon"), 2 * PATIENCE_S)
+        for site in ("paris", "lyon"):
+            cluster.expect_online(self.nodes(site))
 
     def configuration(self) -> list[str]:
         return [self.nodes(site)[0].sh("cibadmin --query --scope configuration") for site in ("paris", "lyon")]
@@ -102,7 +101,7 @@ class Clusters(Sites, Bare):
             expect(not said, f"{node.name} has no warning: {said}")
         self.expect_healthy()
 
-    def move_and_cut(self, *tickets: str) -> None:
+    def move_and_cut(self, *tickets: str, within_s: float = 2 * PATIENCE_S) -> None:
         """Moves the tickets to lyon, and cuts its power. They end at paris."""
         self.do("$", f"sitegate move {' '.join(tickets)} --to lyon")
         for ticket in tickets:
@@ -111,7 +110,7 @@ class Clusters(Sites, Bare):
         self.on_each(self.nodes("lyon"), Host.end)
         cut_at = time.monotonic()
         for ticket in tickets:
-            self.expect_at("paris", ticket, 2 * PATIENCE_S)
+            self.expect_at("paris", ticket, within_s)
         self.say(f"  paris wrote {time.monotonic() - cut_at:.0f} s after lyon had lost its power")
         self.revive("lyon")
         self.expect_healthy()

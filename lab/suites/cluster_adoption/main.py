@@ -12,13 +12,14 @@ from lab.suites.cluster_adoption.clusters import Clusters
 SCENARIOS = scenarios.SCENARIOS | {
     "booth": booth.replaced,
     "booth-disk": booth.on_disk,
+    "booth-disk-faults": booth.on_disk_with_faults,
     "booth-killed": booth.killed,
     "booth-power-cut": booth.power_cut,
 }
 
 
 def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
-    tickets = ["db"] if options.scenarios in ("year", "booth-disk") else ["db", "books"]
+    tickets = ["db"] if options.scenarios.startswith(("year", "booth-disk")) else ["db", "books"]
     return Clusters(options, ground, say).play(Clusters.set_up, SCENARIOS, tickets)
 
 

@@ -73,12 +73,12 @@ def undone(lab: Clusters) -> None:
     for site, grant in (("paris", "crm_ticket --ticket db --grant --force &&"), ("lyon", "")):
         lab.nodes(site)[0].sh(f"{grant} pcs constraint ticket add db mydb loss-policy=stop && pcs resource enable mydb")
     before = lab.configuration()
-    lab.on_each(lab.nodes("paris"), lambda node: node.sh("mount --bind /bin/false /usr/sbin/sitegate-runnable"))
+    lab.on_each(lab.nodes("paris"), lambda node: node.sh("mount --bind /bin/false /usr/bin/timeout"))
     with lab.without_gap(**AT_PARIS):
         lab.do("$", f"{CREATE} --ticket books --pacemaker ledger || test $? -gt 0", says=UNDONE)
         lab.hold(lab.times.lease_s / 2)
         expect(lab.configuration() == before, f"the CIBs are as they were: {lab.configuration()}")
-        lab.on_each(lab.nodes("paris"), lambda node: node.sh("umount /usr/sbin/sitegate-runnable"))
+        lab.on_each(lab.nodes("paris"), lambda node: node.sh("umount /usr/bin/timeout"))
         lab.do("$", f"{CREATE} --ticket books --pacemaker ledger", says="SITEGATE OK")
     lab.expect_accepted()
 

@@ -2,9 +2,9 @@
 
 import time
 
-from lab import GUEST, ROOT
+from lab import ROOT
+from lab.rig import cluster
 from lab.rig.bare_hosts import InstallLab
-from lab.rig.corosync import corosync_conf
 from lab.rig.hosts import PATIENCE_S, Host, expect
 from lab.rig.machine import until
 from lab.rig.network import Network
@@ -20,21 +20,15 @@ def remove_watchdogs(lab: InstallLab) -> None:
         file.write_text(substituted(file.read_text(), r"^\[watchdog\]\n.*\n", ""))
 
 
-def both_online(node: Host) -> None:
-    until("both nodes are online", lambda: "Online: [ a b ]" in node.out("crm_mon", "-1", check=False), PATIENCE_S)
-
-
 def fences(asked: Host, target: Host) -> str:
     return str(asked.out("stonith_admin", "--history", target.name, "--output-as=xml", check=False))
 
 
 def set_up(lab: InstallLab) -> list[Host]:
     nodes = [lab.hosts[name] for name in NODES]
-    (lab.shared / "Writer").write_text((GUEST / "ocf_writer.sh").read_text())
     lab.on_each([*nodes, lab.tiebreak], lambda host: host.run("sh", "-c", "dpkg --install /srv/lab/desk/packages/sitegate_*.deb"))
     for node in nodes:
-        lab.write(node.name, "/etc/corosync/corosync.conf", corosync_conf("lab", nodes))
-        node.run("install", "-D", "/srv/lab/Writer", "/usr/lib/ocf/resource.d/lab/Writer")
+        cluster.furnish(node, "lab", nodes)
         # The writer has no token of its own, and takes the time instead.
         lab.write(node.name, "/etc/tmpfiles.d/lab.conf", "f /run/writers/mydb.by-time\n")
         node.run("touch", "/run/writers/mydb.by-time")
@@ -46,7 +40,7 @@ def set_up(lab: InstallLab) -> list[Host]:
     expect("kill-is-enough" not in lab.do("$", "sitegate bundle --ssh"), "a plan without a `systemd` level gets no advice about one")
     for _, grant in grants:
         lab.do("$", grant)
-    both_online(nodes[0])
+    cluster.expect_online(nodes)
     lab.follow(CLUSTERS, "pcs stonith create")
     lab.do("root@a#", "pcs resource create mydb ocf:lab:Writer ticket=db site=cluster writer=/srv/lab/writer.py writes=/srv/lab/writes")
     lab.expect_at("cluster")
@@ -76,12 +70,12 @@ def node_tickets(lab: InstallLab) -> None:
     loser.end()
     lab.network.heal("link")
     loser.boot()
-    both_online(survivor)
+    cluster.expect_online(nodes)
     lab.expect_healthy()
     for is_bus_frozen in (False, True):
         revoke(loser, is_bus_frozen)
         survivor.run("sitegate", "grant", f"node/{loser.name}", "--site", loser.name)
-        both_online(survivor)
+        cluster.expect_online(nodes)
     survivor.shut_down()
     survivor.expect_off()
     lab.expect_at("cluster")

@@ -11,9 +11,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from lab import GUEST, ROOT
+from lab import ROOT
+from lab.rig import cluster
 from lab.rig.bare_hosts import INSTALL, OPERATIONS, SITES, InstallLab
-from lab.rig.corosync import corosync_conf
 from lab.rig.hosts import PATIENCE_S, WRITER, Host, Say, chosen, expect, start_parts
 from lab.rig.machine import until
 from lab.rig.network import Network
@@ -171,18 +171,15 @@ def pacemaker(lab: InstallLab) -> None:
     constraint = re.findall(r"`(pcs constraint [^`]+)`", created)[0]
 
     def make_cluster(node: Host) -> None:
-        prompt, agent = f"root@{node.name}#", "/usr/lib/ocf/resource.d/lab/Writer"
-        lab.write(node.name, "/etc/corosync/corosync.conf", corosync_conf(node.name, [node]))
-        node.run("install", "-D", "/srv/lab/Writer", agent)
-        node.run("systemctl", "enable", "--now", "corosync", "pacemaker")
-        until(f"{node.name} is a cluster", lambda: "Online:" in node.out("crm_mon", "-1", check=False), PATIENCE_S)
+        prompt = f"root@{node.name}#"
+        cluster.furnish(node, node.name, [node])
+        cluster.start([node])
         lab.do(prompt, "pcs property set stonith-enabled=false")
         parameters = f"ticket=db site={node.name} writer=/srv/lab/writer.py writes=/srv/lab/writes"
         lab.do(prompt, f"pcs resource create mydb ocf:lab:Writer {parameters} --disabled")
         lab.do(prompt, f"sitegate join {node.name}.bundle", 1, "ticket db gates nothing")
         lab.do(prompt, f"{constraint} && pcs resource enable mydb")
 
-    (lab.shared / "Writer").write_text((GUEST / "ocf_writer.sh").read_text())
     lab.on_each([lab.hosts[site] for site in SITES], make_cluster)
     lab.follow(INSTALL, JOIN)
     lab.follow(INSTALL, GRANT)

@@ -1,6 +1,6 @@
 """An administrator's routine work on Pacemaker clusters with slow resources."""
 
-from lab.suite import CLUSTER_NEEDS, HOST_NEEDS, PACKAGE, RUNS, STACK, Ci, Suite, option
+from lab.suite import CLUSTER_NEEDS, HOST_NEEDS, PACKAGE, RUNS, STACK, Suite, option
 from lab.suites.maintenance import faults, main, year
 
 STACKS = ("", " --cluster-stack {pacemaker}")
@@ -17,7 +17,6 @@ SUITE = Suite(
         option("--slow", "seconds that the database takes to start; other resources are slower", type=int, default=50),
     ],
     CLUSTER_NEEDS | HOST_NEEDS | {"pcs": "pcs"},
-    [Ci("pacemaker", "pacemaker-3", "--runs 1 --slow 22 --scenarios node-standby --cluster-stack {scratch}/stack --package {package}")],
     whole=[
         *(f"--runs 1 --nodes {nodes} --scenarios {','.join(year.SCENARIOS)}{stack}" for nodes in (2, 3) for stack in STACKS),
         *(f"--runs 1 --nodes 3 --slow 25 --scenarios {','.join(faults.SCENARIOS)}{stack}" for stack in STACKS),

@@ -10,9 +10,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from lab import GUEST
+from lab.rig import cluster
 from lab.rig.cib import cib
-from lab.rig.corosync import corosync_conf
 from lab.rig.hosts import PATIENCE_S, Host, HostsLab, Say, expect
 from lab.rig.machine import until
 from lab.rig.text import replaced
@@ -23,9 +22,6 @@ from lab.suites.manual.files import PACEMAKER
 TIMES = Times(1.0, 20.0, 30.0, 3.0)
 # Enough for all slow actions, one after the other.
 SLOW_S = 600
-# The token outlasts the stalls of a busy machine.
-TOTEM = "transport: knet\ntoken: 5000\n"
-LOAD_CIB = "install -o hacluster -g haclient -m 600 /root/cib.xml /var/lib/pacemaker/cib/"
 
 
 class Sites(HostsLab):
@@ -43,7 +39,7 @@ class Sites(HostsLab):
         return [host for host in super().nodes(site) if self.has_spare or host is not self.spare]
 
     def corosync(self, site: str) -> str:
-        return replaced(corosync_conf(site, self.nodes(site)), "transport: knet\n", TOTEM)
+        return cluster.corosync_conf(site, self.nodes(site))
 
     def fenced(self, site: str) -> str:
         roster = replaced(PACEMAKER.block("toml", "[pacemaker]"), '["paris1", "paris2"]', json.dumps([it.name for it in self.nodes(site)]))
@@ -51,13 +47,9 @@ class Sites(HostsLab):
 
     def lay_out(self, cib_of: Callable[[str], str]) -> None:
         """What the nodes have before sitegate."""
-        (self.shared / "fence").mkdir()
         for node in (host for host in self.hosts.values() if host.site in ("paris", "lyon")):
-            node.put("/etc/corosync/corosync.conf", self.corosync(node.site))
-            node.put("/usr/lib/ocf/resource.d/lab/Writer", (GUEST / "ocf_writer.sh").read_text(), 0o755)
-            node.put("/usr/sbin/fence_lab", (GUEST / "fence_lab.sh").read_text(), 0o755)
-            node.put("/root/cib.xml", cib_of(node.site))
-        threading.Thread(target=self.shoot, daemon=True).start()
+            cluster.furnish(node, node.site, self.nodes(node.site), cib_of(node.site))
+        threading.Thread(target=cluster.serve_fences, args=(self.shared, self.shoot), daemon=True).start()
 
     def set_up(self) -> None:
         self.lay_out(lambda site: cib(site, self.options.slow))
@@ -66,23 +58,18 @@ class Sites(HostsLab):
         self.install('[ticket.db]\norder = ["paris", "lyon"]\n')
         for site in ("paris", "lyon"):
             self.nodes(site)[0].sh(f"sitegate init && tar -cf /srv/lab/{site}.tar /var/lib/sitegate")
-        start = f"{LOAD_CIB} && systemctl enable --now sitegate-fenced sitegate-deputy corosync pacemaker"
+        start = "systemctl enable --now sitegate-fenced sitegate-deputy"
         self.on_each(self.nodes("paris") + self.nodes("lyon"), lambda node: node.sh(f"tar -C / -xf /srv/lab/{node.site}.tar && {start}"))
+        cluster.start(self.nodes("paris"), self.nodes("lyon"))
         self.expect_ready()
         self.expect_healthy()
         self.tiebreak.run("sitegate", "grant", "db", "--site", "paris", "--wait-started")
         self.token = self.expect_at("paris")
         self.expect_healthy()
 
-    def shoot(self) -> None:
-        """The power switch behind `fence_lab`."""
-        while True:
-            for asked in (self.shared / "fence").iterdir():
-                if asked.read_text().strip():
-                    self.shot.append(asked.name)
-                    self.hosts[asked.name].end()
-                    asked.unlink()
-            time.sleep(0.1)
+    def shoot(self, name: str) -> None:
+        self.shot.append(name)
+        self.hosts[name].end()
 
     def set_slow(self, is_slow: bool) -> None:
         """Makes the gated resources of paris slow, also after a reboot."""

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from lab import GUEST
-from lab.rig.corosync import corosync_conf
+from lab.rig import cluster
 from lab.rig.hosts import PATIENCE_S, Host, HostsLab, Say, start
 from lab.rig.machine import until
 from lab.rig.times import Times
@@ -31,12 +31,11 @@ ROSTER = '[pacemaker]\nnodes = ["paris1", "paris2"]\nchoose-active = true\n'
 def set_up(lab: HostsLab) -> None:
     paris, lyon = lab.nodes("paris"), lab.hosts["lyon"]
     for node in (*paris, lyon):
-        node.put("/etc/corosync/corosync.conf", corosync_conf(node.site, lab.nodes(node.site)))
-        node.put("/usr/lib/ocf/resource.d/lab/Writer", (GUEST / "ocf_writer.sh").read_text(), 0o755)
+        cluster.furnish(node, node.site, lab.nodes(node.site))
         node.put("/etc/systemd/system/pcsd.service.d/lab.conf", (GUEST / "pcsd.conf").read_text())
         node.put("/etc/sitegate/fenced.toml", FENCED + ROSTER * (node in paris))
     lab.install("[ticket.db]\n")
-    lab.on_each([*paris, lyon], lambda node: node.run("systemctl", "enable", "--now", "corosync", "pacemaker"))
+    cluster.start(paris, [lyon])
     lab.on_each([paris[0], lyon], configure)
     paris[0].run("tar", "-cf", "/srv/lab/identity.tar", "/var/lib/sitegate")
     paris[1].run("tar", "-C", "/", "-xf", "/srv/lab/identity.tar")
@@ -51,7 +50,6 @@ def set_up(lab: HostsLab) -> None:
 
 def configure(node: Host) -> None:
     node.run("sitegate", "init")
-    until(f"{node.site} is a cluster", lambda: "Online:" in node.out("crm_mon", "-1", check=False), PATIENCE_S)
     node.run("pcs", "property", "set", "stonith-enabled=false", "dc-deadtime=5s")
     node.run(
         "pcs",
