@@ -12,6 +12,7 @@ use sitegate_fence_client::wire::Name;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::call::Call;
+use super::error::SystemdError;
 use super::inspect::forecast;
 use super::manager::Manager;
 use super::members::Snapshot;
@@ -20,6 +21,8 @@ use crate::backends::risk::Risk;
 
 /// The time limit for all queries of one check.
 const WITHIN: Duration = Duration::from_secs(3);
+/// The time limit for the risks of one level. A busy host must not hide them.
+const RISKS_WITHIN: Duration = Duration::from_secs(30);
 /// Exists if systemd is this host's init (`sd_booted(3)`).
 const BOOTED: &str = "/run/systemd/system";
 
@@ -34,18 +37,24 @@ pub(super) fn warnings(usages: &[Usage<'_, Systemd>]) -> Vec<String> {
         .unwrap_or_else(|error| vec![format!("systemd units were not checked: {error}")])
 }
 
-/// The risks of the units in `config`, as far as systemd answers within three seconds.
+/// The risks of the units in `config`. That systemd does not answer is a risk too.
 pub(crate) fn risks(config: &Config) -> Vec<Risk> {
     let asking = async {
-        let until = Instant::now() + WITHIN;
         let mut risks = Vec::new();
         for (name, resource) in &config.resources {
             let levels =
                 Vec::from_iter(resource.plan.drivers().filter_map(|level| level.settings::<Systemd>()));
             for level in levels {
                 let call = Call::new(Verb::Test, name, level, WITHIN);
-                let Ok(forecast) = forecast(&call, Path::new(ticket::DIRECTORY), until).await else {
-                    return risks;
+                let until = Instant::now() + RISKS_WITHIN;
+                let forecast = match forecast(&call, Path::new(ticket::DIRECTORY), until).await {
+                    Ok(forecast) => forecast,
+                    Err(error @ SystemdError::Silent) => {
+                        let warning = format!("{} could not be examined: {error}", level.unit);
+                        risks.push(Risk { unit: level.unit.to_string(), warning, is_container: false });
+                        return risks;
+                    }
+                    Err(_) => continue,
                 };
                 risks.extend(
                     forecast.unproven().map(|(unit, warning)| Risk::of_container(unit.to_owned(), warning)),
