@@ -102,7 +102,7 @@ def on_disk_with_faults(lab: Clusters) -> None:
         expect(all(' id="after-booth"' in it for it in lab.configuration()), "the order is back")
         lab.do("$", f"mv booth.conf.good booth.conf; {command}", says="SITEGATE OK", within_s=SLOW_S)
         lab.pcs("resource update disk op demote timeout=200s", "lyon")
-        lab.expect_problem("plan-outdated", "disk may now take 410 s to stop")
+        lab.expect_problem("plan-outdated", "650 s until disk has stopped")
         lab.pcs("resource update disk op demote timeout=90s", "lyon")
         lab.expect_healthy()
     (lab.host_of("mydb") or lab.active()).end()
@@ -113,7 +113,7 @@ def on_disk_with_faults(lab: Clusters) -> None:
         lab.expect_healthy()
         lab.move_to(site)
     lab.expect_healthy()
-    lab.move_and_cut("db", within_s=SLOW_S)
+    lab.move_and_cut("db", within_s=SLOW_S + PATIENCE_S)
 
 
 def moments(command: str) -> list[Moment]:

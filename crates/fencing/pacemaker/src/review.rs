@@ -36,7 +36,7 @@ pub(crate) fn outdated(cib: &Cib, roster: &Roster, delay: Chain, stop_time: Dura
     }
     let (time, id) = delay.filter(|(time, _)| *time > stop_time)?;
     Some(format!(
-        "by Pacemaker's timeouts, {id} may now take {} s to stop; run `sitegate check` on a node there",
+        "by Pacemaker's timeouts, it may now take {} s until {id} has stopped; run `sitegate check` on a node there",
         time.as_secs()
     ))
 }
@@ -95,7 +95,7 @@ mod tests {
             outdated(&cib, &roster, delay, Duration::from_secs(25)).unwrap_or_default()
         };
         assert_eq!(why("paris1 paris2", 25), "");
-        assert!(why("paris1 paris2", 26).contains("db may now take 26 s"));
+        assert!(why("paris1 paris2", 26).contains("take 26 s until db"));
         assert!(why("paris1", 20).contains("node paris2"));
     }
 }
