@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use sitegate_api::{
-    Client, Command, CommandRequest, DrillRequest, DrillStep, Forecast, HistoryQuery, LocalState,
+    Client, Command, CommandRequest, DrillRequest, DrillStep, Forecast, HistoryQuery, LocalState, Overall,
     StartsQuery, Status, StatusQuery, Takeover, TicketStatus,
 };
 use sitegate_config::{Address, FORMATION_FILE, Formation, parse_ticket};
@@ -21,7 +21,6 @@ use tokio::time::{Instant, sleep, timeout};
 use super::command::{WaitArgs, obtain, too_old};
 use super::fence;
 use super::give::{self, GiveArgs};
-use super::verdict::FormationHealth;
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs, fence_socket};
 use sitegate_setup::ssh::Reached;
@@ -226,7 +225,7 @@ impl<'a> Drill<'a> {
         if let Some(leader) = ticket.with {
             return Err(refusal(format!("{name} fails over only with {leader}"), "drill that ticket"));
         }
-        let (differences, problems): (Vec<_>, Vec<_>) = FormationHealth::of(&status)
+        let (differences, problems): (Vec<_>, Vec<_>) = Overall::of(&status)
             .problems
             .into_iter()
             .partition(|it| it.id == sitegate_api::ProblemId::SitesDiffer);

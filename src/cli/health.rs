@@ -8,13 +8,13 @@ use clap::Args;
 use jiff::Timestamp;
 use serde::Serialize;
 use sitegate_api::postgres::{Database, InSync};
-use sitegate_api::{Impact, Problem, Status, StatusQuery};
+use sitegate_api::{Impact, Overall, Problem, Status, StatusQuery, Urgency};
 use sitegate_host::diagnostic::Period;
 use sitegate_host::message::headline;
 use sitegate_host::text::{one_line, shortened};
 use tokio::time::timeout;
 
-use super::verdict::{FormationHealth, State, counted, counts, held, impact, reachable};
+use super::verdict::{counted, counts, first_line, held, impact, reachable};
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use sitegate_terminal::exit::Exit;
@@ -44,7 +44,7 @@ pub(crate) struct HealthArgs {
 /// The result of a check, with the fields of `--json`.
 #[derive(Debug, Serialize)]
 struct Health {
-    state: State,
+    state: Urgency,
     text: String,
     /// The member that answered.
     member: Option<String>,
@@ -67,7 +67,7 @@ pub(crate) async fn run(args: &HealthArgs) -> ExitCode {
 /// Whether `status` is OK, and the line of the check without its performance data.
 pub(super) fn verdict(status: &Status) -> (bool, String) {
     let health = Health { performance: None, ..Health::of(status) };
-    (health.state == State::Ok, health.line())
+    (health.state == Urgency::Ok, health.line())
 }
 
 /// Reports an invalid command line. The usual exit code for that, 2, would mean `CRITICAL`.
@@ -101,9 +101,9 @@ fn not_running(status: &Status, problems: &[Problem]) -> usize {
 
 impl Health {
     fn of(status: &Status) -> Self {
-        let verdict = FormationHealth::of(status);
+        let verdict = Overall::of(status);
         let text = match verdict.causes().first() {
-            None => verdict.headline(status),
+            None => first_line(&verdict, status),
             Some(first) => {
                 let others = verdict.problems.len() - 1;
                 let more = (others > 0).then(|| format!(" (and {})", counted(others, "more problem")));
@@ -121,8 +121,8 @@ impl Health {
         let performance = format!(
             "critical={};;0;0 warnings={};0;;0 tickets_held={};;;0;{tickets} tickets_not_running={};;;0;{tickets} \
              members_reachable={};;;0;{members}",
-            verdict.critical,
-            verdict.warnings(),
+            verdict.count(Urgency::Critical),
+            verdict.count(Urgency::Warning),
             held(status),
             not_running(status, &verdict.problems),
             reachable(status),
@@ -143,7 +143,7 @@ impl Health {
     fn unknown(error: &str) -> Self {
         let text = headline(error).to_owned();
         Self {
-            state: State::Unknown,
+            state: Urgency::Unknown,
             text,
             member: None,
             problems: Vec::new(),
@@ -161,7 +161,7 @@ impl Health {
 
     fn print(&self, json: bool) -> ExitCode {
         let printed = if json { print_json_line(self) } else { print(&self.line()) };
-        ExitCode::from(printed.map_or(State::Unknown, |()| self.state) as u8)
+        ExitCode::from(printed.map_or(Urgency::Unknown, |()| self.state) as u8)
     }
 }
 

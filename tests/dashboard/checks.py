@@ -25,8 +25,8 @@ def run(programs: Path, pictures: Path | None) -> None:
         scene.grant("db", "paris")
         scene.grant("web", "paris")
         scene.page.goto(scene.start_dashboard())
-        steps = [healthy, pages_and_search, pause_and_standby, move, markup_stays_text, service_dies, service_returns, holder_dies,
-                 failover_ends, runbook, quorum_lost, no_member_answers, dashboard_stops]
+        steps = [healthy, pages_and_search, pause_and_standby, warning_comes_first, move, markup_stays_text, service_dies, service_in_doubt, service_returns, start_fails, holder_dies,
+                 failover_ends, runbook, quorum_lost, no_member_answers, expired_url, dashboard_stops]
         for step in steps:
             began = time.monotonic()
             step(scene)
@@ -63,12 +63,21 @@ def search(page: Page, text: str, found: list[str]) -> None:
     expect(page.get_by_role("button", name=found[0], exact=True)).to_be_focused()
 
 
-def confirm(page: Page, title: str, reason: str) -> None:
+def confirm(page: Page, title: str, reason: str, result: str = "Done: ") -> None:
+    """A second Enter must not hide the result."""
     dialog = page.get_by_role("dialog", name=title)
     expect(dialog.get_by_label("Reason")).to_be_focused()
     page.keyboard.type(reason)
+    if title.startswith("Move"):
+        expect(dialog.get_by_role("log")).to_contain_text("would stop and fence")
     page.keyboard.press("Enter")
-    expect(dialog.get_by_role("log")).to_contain_text("Done: ")
+    expect(dialog.get_by_role("log")).to_contain_text(result)
+    page.keyboard.press("Enter")
+    expect(dialog).to_be_visible()
+
+
+def open_dialog(page: Page, button: str) -> None:
+    page.get_by_role("button", name=button).press("Enter")
 
 
 def healthy(scene: Stage) -> None:
@@ -95,10 +104,19 @@ def pause_and_standby(scene: Stage) -> None:
     page = scene.page
     for button, title in [("Pause db", "Pause db?"), ("Resume db", "Resume db?"),
                           ("Standby lyon", "Put lyon on standby?"), ("Set online lyon", "Set lyon online?")]:
-        page.get_by_role("button", name=button).press("Enter")
+        open_dialog(page, button)
         confirm(page, title, "maintenance")
         page.keyboard.press("Escape")
     expect(verdict(page)).to_have_text("Healthy")
+
+
+def warning_comes_first(scene: Stage) -> None:
+    scene.crowd.wish("pause", "db")
+    expect(scene.page.get_by_role("button", name="Resume db")).to_be_visible()
+    open_dialog(scene.page, "Standby paris")
+    expect(scene.page.get_by_role("log")).to_contain_text("paused")
+    assert "db" in scene.crowd.held_by("paris")
+    scene.crowd.wish("resume", "db")
 
 
 def move(scene: Stage) -> None:
@@ -128,7 +146,7 @@ def service_dies(scene: Stage) -> None:
     """lyon holds web."""
     page, file, dead = scene.page, scene.crowd.directory / "lyon/fenced.toml", scene.crowd.directory / "dead"
     hooks = f"""start = {{ command = ["/bin/true"], within = "5s" }}
-status = {{ command = ["/bin/sh", "-c", "test ! -e {dead} || exit 3"], within = "5s" }}
+status = {{ command = ["/bin/sh", "-c", "test ! -e {dead} || exit $(cat {dead})"], within = "5s" }}
 failover-after = "10m"
 """
     # New hooks come into force only while the ticket is elsewhere.
@@ -136,7 +154,7 @@ failover-after = "10m"
     file.write_text(substituted(file.read_text(), r'\[resource\."?web"?\]\n', r"\g<0>" + hooks))
     scene.crowd.run("sitegate", "reload", "--socket", scene.crowd.socket("lyon"))
     scene.crowd.wish("move", "web", "--to", "lyon")
-    dead.touch()
+    dead.write_text("3")
     expect(verdict(page)).to_have_text("Critical: lyon holds web, but its service is down")
     expect(page.locator("#verdict")).to_contain_text("1 of 22 tickets running")
     expect(page.get_by_role("timer")).to_contain_text("Handover or restart in about")
@@ -144,6 +162,34 @@ failover-after = "10m"
     page.get_by_role("button", name="Runbook for service-down").press("Enter")
     expect(page.locator("#sheet-body code", has_text="sitegate move web").first).to_be_visible()
     page.keyboard.press("Escape")
+
+
+def service_in_doubt(scene: Stage) -> None:
+    page, dead = scene.page, scene.crowd.directory / "dead"
+    dead.unlink()
+    expect(verdict(page)).to_have_text("Healthy")
+    dead.write_text("4")
+    page.get_by_label("Filter tickets").select_option("state=attention")
+    expect(page.locator("#tickets tbody th")).to_have_text(["web"])
+    expect(row(page, "web")).to_contain_text("In doubt")
+    page.get_by_label("Filter tickets").select_option("")
+
+
+def start_fails(scene: Stage) -> None:
+    page, file, mended = scene.page, scene.crowd.directory / "lyon/fenced.toml", scene.crowd.directory / "mended"
+    hook = f'start = {{ command = ["/bin/test", "-e", "{mended}"], within = "5s" }}\n'
+    file.write_text(substituted(file.read_text(), r'\[resource\."?x00"?\]\n', r"\g<0>" + hook))
+    scene.crowd.run("sitegate", "reload", "--socket", scene.crowd.socket("lyon"))
+    scene.grant("x00", "paris")
+    page.get_by_label("Search").fill("")
+    expect(row(page, "x00")).to_contain_text("lyon would take over")
+    open_dialog(page, "Move x00")
+    confirm(page, "Move x00?", "a test", "Failed: ")
+    mended.touch()
+    expect(row(page, "x00")).to_contain_text(re.compile("paris.*Running"))
+    scene.crowd.wish("move", "x00", "--to", "lyon", "--force")
+    scene.crowd.wish("revoke", "x00")
+    expect(verdict(page)).to_have_text("Healthy")
 
 
 def service_returns(scene: Stage) -> None:
@@ -199,6 +245,13 @@ def no_member_answers(scene: Stage) -> None:
         requests.append(sent.value.post_data_json)
         expect(scene.page.get_by_role("log")).to_contain_text("Outcome unknown")
     assert requests[0] == requests[1] and requests[0]["request"] > 0, "a retry has the same idempotency key"
+
+
+def expired_url(scene: Stage) -> None:
+    tab = scene.page.context.browser.new_page()
+    tab.goto(re.sub(r"/[0-9a-f]{32}/", "/expired/", scene.page.url))
+    expect(tab.locator("body")).to_contain_text(re.compile("^Sorry, the token .* open the URL"))
+    tab.close()
 
 
 def dashboard_stops(scene: Stage) -> None:

@@ -199,6 +199,12 @@ impl Fixture {
         })
     }
 
+    pub(crate) fn wait_until_running(&self, site: &str) {
+        wait_for(&format!("the service at {site}"), || {
+            (self.ticket(site)["service"] == "running").then_some(())
+        });
+    }
+
     /// Sends a command, and returns the last line of the reply. A test that fails shows the whole reply.
     pub(crate) fn give(&self, site: &str, command: &Value) -> Value {
         let answer = self.api(site).post("/v1/commands", command);

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use jiff::{Timestamp, ZonedDateTime};
 use sitegate_api::postgres::{Database, ServerRole, size, unreplayed};
 use sitegate_api::{
-    Aim, Cause, FenceDaemon, Forecast, Impact, LocalState, MemberStatus, NodeStatus, Problem, ProblemId,
-    Role, ServiceState, Severity, Standby, Standing, Status, TicketStatus, Vote, Wanted,
+    Aim, Cause, FenceDaemon, Forecast, Impact, LocalState, MemberStatus, NodeStatus, Overall, Problem,
+    ProblemId, Role, ServiceState, Severity, Standby, Standing, Status, TicketStatus, Urgency, Vote, Wanted,
 };
 use sitegate_host::clock::length;
 use sitegate_host::text::one_line;
 
-use crate::cli::verdict::{FormationHealth, State, counted, counts, impact};
+use crate::cli::verdict::{counted, counts, first_line, impact};
 use sitegate_terminal::style::Style;
 use sitegate_terminal::table::Table;
 
@@ -31,9 +31,9 @@ pub(super) struct Layout {
 
 /// The verdict, the problems, the members and the tickets. Each line ends with a newline.
 pub(super) fn render(status: &Status, layout: &Layout) -> String {
-    let verdict = FormationHealth::of(status);
+    let verdict = Overall::of(status);
     let word = coloured(verdict.state, verdict.state.word(), layout.style);
-    let mut text = format!("{word}: {}\n", layout.style.bold(&one_line(&verdict.headline(status))));
+    let mut text = format!("{word}: {}\n", layout.style.bold(&one_line(&first_line(&verdict, status))));
     if !verdict.problems.is_empty() {
         text.push_str(&format!("{}, {}\n", counts(status), counted(verdict.problems.len(), "problem")));
     }
@@ -65,16 +65,16 @@ pub(super) fn render(status: &Status, layout: &Layout) -> String {
     text
 }
 
-fn coloured(state: State, text: &str, style: Style) -> String {
+fn coloured(state: Urgency, text: &str, style: Style) -> String {
     match state {
-        State::Ok => style.good(text),
-        State::Warning => style.warn(text),
-        State::Critical | State::Unknown => style.bad(text),
+        Urgency::Ok => style.good(text),
+        Urgency::Warning => style.warn(text),
+        Urgency::Critical | Urgency::Unknown => style.bad(text),
     }
 }
 
 /// Each cause in full, and its consequences in short unless all problems are asked for.
-fn problems(verdict: &FormationHealth, layout: &Layout) -> String {
+fn problems(verdict: &Overall, layout: &Layout) -> String {
     let mut text = String::new();
     let causes = verdict.causes();
     for cause in causes.iter().take(layout.problems_max) {
@@ -93,7 +93,8 @@ fn problems(verdict: &FormationHealth, layout: &Layout) -> String {
 }
 
 fn problem(problem: &Problem, severity: &Severity, indent: &str, layout: &Layout) -> String {
-    let severity = coloured(State::of(severity), &format!("{:8}", one_line(severity.as_str())), layout.style);
+    let severity =
+        coloured(Urgency::of(severity), &format!("{:8}", one_line(severity.as_str())), layout.style);
     let mut text = format!("{indent}{severity}  {}\n", one_line(&problem.text));
     if !problem.runbook.is_empty() {
         let runbook = (layout.locate)(&problem.runbook);
@@ -142,7 +143,7 @@ fn viewpoint(status: &Status, style: Style) -> String {
     )
 }
 
-fn members(status: &Status, verdict: &FormationHealth) -> Table {
+fn members(status: &Status, verdict: &Overall) -> Table {
     let mut table =
         Table::new(&["MEMBER", "ROLE", "REACHABLE", "VERSION", "FENCE DAEMON", "SERVICES", "NOTES"]);
     for member in &status.members {
@@ -197,7 +198,7 @@ fn fence_daemon(member: &MemberStatus, status: &Status) -> String {
 }
 
 /// Summarises the services of all tickets that `member` holds.
-fn services(member: &MemberStatus, status: &Status, verdict: &FormationHealth) -> String {
+fn services(member: &MemberStatus, status: &Status, verdict: &Overall) -> String {
     let Some(held) = status.summary.held.get(&member.name) else { return "-".to_owned() };
     let is_down = |problem: &Problem| {
         matches!(problem.id, ProblemId::ServiceDown | ProblemId::TicketNotRunning)
@@ -532,10 +533,8 @@ web/front  -       -      never granted  stopped; PAUSED; paris cannot take it: 
             lose(answer);
             answer["problems"] = Value::Null;
             answer["tickets"][0]["forecast"] = Value::Null;
-            answer["warnings"] = json!(["the clock of lyon drifts"]);
         });
-        let opening = "2 problems\n\ncritical  lyon is unreachable, and holds 1 ticket\n\
-                       warning   the clock of lyon drifts\n\n";
+        let opening = "UNKNOWN: paris runs a release that is too old";
         assert_has(&older, &[opening, "  lyon unreachable for 12 s; a takeover waits 4.9 s\n"]);
     }
 

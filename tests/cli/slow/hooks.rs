@@ -132,3 +132,19 @@ fn a_hangup_during_the_start_does_not_end_a_member() {
     drop(lock);
     wait_for("the member", || (formation.run("tiebreak", "status").code == Some(0)).then_some(()));
 }
+
+#[test]
+fn a_ticket_is_starting_until_its_check_first_passes() {
+    let hooks = r#"[ticket.db]
+check = { command = ["/bin/sh", "-c", "cd {host}; echo >>checks; test ! -e closed"], every = "1s", within = "1s", failures = 600 }
+"#;
+    let formation = Formation::start_with(Setup { hooks: hooks.to_owned(), ..Setup::default() });
+    std::fs::write(formation.path("lyon/closed"), "").unwrap();
+    formation.ok("paris", "move db --to lyon --no-wait");
+    wait_for("three failed checks", || {
+        std::fs::read(formation.path("lyon/checks")).ok().filter(|it| it.len() >= 3)
+    });
+    formation.wait_until("paris", "the state", |status| status["tickets"][0]["service"] == "starting");
+    std::fs::remove_file(formation.path("lyon/closed")).unwrap();
+    formation.wait_until("paris", "the start", |status| status["tickets"][0]["service"] == "running");
+}

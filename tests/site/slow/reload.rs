@@ -99,7 +99,7 @@ fn start_reports_errors_that_a_reload_would_refuse() {
 fn reloads_do_not_hide_a_failing_check() {
     let (fixture, _fence_daemons, _sites) = started(&["paris"]);
     assert_eq!(fixture.grant("paris")["event"], "done");
-    fixture.wait_until_held("paris");
+    fixture.wait_until_running("paris");
     let check = "check = { command = [\"/bin/false\"], within = \"1s\", every = \"1s\" }";
     fixture.write_member("paris", check);
     wait_for("the third failure", || {

@@ -177,6 +177,7 @@ fn a_health_check_that_fails_in_a_row_moves_the_ticket() {
     for line in [&format!("SITEGATE_TOKEN={}\n", done["token"]), "SITEGATE_REASON=check\n"] {
         assert!(told.contains(line), "{line:?} is not in\n{told}");
     }
+    fixture.wait_until_running("paris");
     fs::write(&ill, "").unwrap();
     assert!(fixture.wait_until_held("lyon") > done["token"].as_u64().unwrap());
     fixture.wait_for_log("paris", &["the health check failed", "in_a_row=2"]);

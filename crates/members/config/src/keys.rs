@@ -242,7 +242,7 @@ pub const CHECKS: Table<Option<LocalTicket>> = Table {
             change anything.",
             [Secret], it => it.as_ref().and_then(|it| it.before_acquire.as_ref()) => |it| list(it.map(hook))),
         key!("check", "none",
-            "Health check, which runs once `start` has succeeded.",
+            "Health check, which runs once `start` has succeeded. The ticket is [starting](#slow-starts) until it first passes.",
             [Secret], it => it.as_ref().map_or(&[][..], |it| &it.checks) => |all| list(all.iter().map(check))),
         key!(
             "command",

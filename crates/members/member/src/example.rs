@@ -60,6 +60,7 @@ pub(crate) fn ticket_status(name: &str) -> TicketStatus {
         holder: Some("paris".into()),
         lost_holder: None,
         service: None,
+        condition: None,
         forecast: None,
         holders: Vec::new(),
         token: 257,

@@ -57,6 +57,8 @@ pub(crate) struct Errors {
     /// How long each follower may be down once that is noticed. The fence daemon's status lacks it, so it is read
     /// with the errors.
     pub(crate) failover_after: BTreeMap<TicketName, Duration>,
+    /// How long each start may take, which is read for the same reason.
+    pub(crate) start_within: BTreeMap<TicketName, Duration>,
 }
 
 impl Errors {
@@ -80,9 +82,14 @@ impl Errors {
                 TicketName::new(&ticket.name).ok().zip(ticket.failover_after.map(left_when_noticed))
             })
             .collect();
+        let start_within = checked
+            .tickets
+            .iter()
+            .filter_map(|it| TicketName::new(&it.name).ok().zip(it.start_within))
+            .collect();
         let mut others = checked.problems;
         others.retain(|problem| checked.voiding.iter().all(|(_, error)| error != problem));
-        Self { void, others, failover_after }
+        Self { void, others, failover_after, start_within }
     }
 
     /// Takes the errors that were found after a reload. The daemons reload one after the other, and their

@@ -36,6 +36,7 @@ mod routes;
 pub mod seat;
 mod site_loop;
 mod started;
+mod starting;
 mod unmanaged;
 
 pub use active::refusal_to_start;

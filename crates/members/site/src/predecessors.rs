@@ -17,6 +17,10 @@ impl Predecessors {
         self.0.insert(ticket, (token, proof));
     }
 
+    pub(crate) fn has(&self, ticket: &TicketName) -> bool {
+        self.0.contains_key(ticket)
+    }
+
     /// Sends the previous holder to the fence daemon. Call it before the start is requested. A fence daemon
     /// of 0.2.0 answers with an error, which changes nothing.
     pub(crate) fn send(&mut self, client: &Client, ticket: &TicketName, token: Token, names: &Names) {

@@ -7,16 +7,14 @@ use std::time::Duration;
 
 use sitegate_api::ProblemId;
 use sitegate_backend::on_thread;
-use sitegate_config::{Check, Hook, LocalTicket};
+use sitegate_config::{Hook, LocalTicket};
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::status::{Resetting, Status};
 use sitegate_fence_client::wire::{Notice, Reason, Receipt};
 use sitegate_fence_client::{Client, Event as FencedEvent, Events};
 use sitegate_host::program::Runner;
 use sitegate_member::event_loop::now;
-use sitegate_member::journal::content::{
-    Failed, Fence, FenceLevel, Nothing, Receipt as ReceiptDetail, TokenDetail,
-};
+use sitegate_member::journal::content::{Fence, FenceLevel, Nothing, Receipt as ReceiptDetail, TokenDetail};
 use sitegate_member::journal::{Content, Draft, Moment};
 use sitegate_member::site::{Lookout, OwnProblem, SiteFacts, SitePort, SiteTask};
 use sitegate_member::state::settings::late_plans;
@@ -30,12 +28,12 @@ use sitegate_sans_io::site::{
 };
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinSet, spawn_blocking, yield_now};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
 use super::attributes::{SiteAttributes, forward};
 use super::budget::{self, Errors};
-use super::checks::{Checking, Unhealthy};
+use super::checks::{Checked, Checking};
 use super::convert::reports;
 use super::findings::{DOWN, FenceFindings};
 use super::health_check::Listeners;
@@ -47,8 +45,10 @@ use super::predecessors::Predecessors;
 use super::receipts::Receipts;
 use super::requests;
 use super::started::Started;
+use super::starting::Starting;
 use super::unmanaged::Unmanaged;
 
+mod health;
 mod leaving;
 
 /// How many orders or answers are handled before yielding to the member's loop, which shares this thread.
@@ -84,6 +84,7 @@ pub(super) struct SiteLoop {
     preparing: BTreeMap<Lease, Vec<oneshot::Sender<CatchUp>>>,
     receipts: Receipts,
     started: Started,
+    starting: Starting,
     health_listeners: Listeners,
     link: Option<Link>,
     /// The events that wait for room in the loop's queue. [`SitePump`] explains why there are never many.
@@ -120,7 +121,7 @@ pub(super) struct SiteLoop {
     renewed: Replies<(Line, Vec<Renewal>, Result<Renewed, ActionError>)>,
     checked: Channel<(TicketName, CheckId, CheckResult)>,
     trials: mpsc::Receiver<TrialCheck>,
-    unhealthy: Channel<Unhealthy>,
+    health: Channel<Checked>,
 }
 
 #[derive(Debug)]
@@ -184,7 +185,8 @@ impl SiteLoop {
             answers: mpsc::unbounded_channel(),
             renewed: mpsc::unbounded_channel(),
             checked: mpsc::channel(WAITING_MAX),
-            unhealthy: mpsc::channel(WAITING_MAX),
+            health: mpsc::channel(WAITING_MAX),
+            starting: Starting::default(),
         }
     }
 
@@ -286,12 +288,7 @@ impl SiteLoop {
             Some((line, renewals, answer)) = self.renewed.1.recv() => self.pump.renewed(line, renewals, answer),
             Some((ticket, check, result)) = self.checked.1.recv() => self.pump.checked(ticket, check, result),
             Some(trial) = self.trials.recv() => self.try_check(trial),
-            Some(unhealthy) = self.unhealthy.1.recv() => {
-                // The service may have been stopped meanwhile.
-                if self.pump.ill(&unhealthy.ticket, unhealthy.token) {
-                    self.note_unhealthy(&unhealthy.ticket, &unhealthy.why, Some(unhealthy.running_at_ns));
-                }
-            }
+            Some(checked) = self.health.1.recv() => self.health_checked(checked),
             Some(request) = self.moves.recv() => self.prepare(request),
             Some(event) = self.stop_events.1.recv() => self.stopping(event),
             () = sleep(tick_in.unwrap_or_default()), if tick_in.is_some() => self.stopping(StopEvent::Tick),
@@ -328,14 +325,7 @@ impl SiteLoop {
             SiteAction::Ask(line, order) => self.ask(line, order),
             SiteAction::Renew(line, renewals) => self.renew(line, renewals),
             SiteAction::Check(ticket, check) => self.check(ticket, check),
-            SiteAction::Watch(ticket, token) => {
-                if self.started.get(&ticket).is_none_or(|run| run.token != token) {
-                    let text = format!("{ticket} has started (token {token})");
-                    self.note(Some(&ticket), text, Content::Running(TokenDetail { token }));
-                }
-                self.started.begin(&ticket, token);
-                self.begin_checking(&ticket, token);
-            }
+            SiteAction::Watch(ticket, token) => self.watch(&ticket, token),
             SiteAction::FailsOver(ticket) => {
                 let (why, running_at_ns) = self
                     .findings
@@ -348,6 +338,7 @@ impl SiteLoop {
             SiteAction::Unwatch(ticket) => {
                 self.started.end(&ticket);
                 self.checking.remove(&ticket);
+                self.starting.end(&ticket, Instant::now());
             }
             SiteAction::Stop(action) => self.carry_out_stop(action),
             SiteAction::Complain(order, why) => requests::complain(&order, &why),
@@ -358,6 +349,7 @@ impl SiteLoop {
     fn ask(&mut self, line: Line, order: Order) {
         let Some(link) = self.link.as_ref().filter(|link| link.line == line) else { return };
         if let Order::Start(ticket, token) = &order {
+            self.starting.begin(ticket, *token, self.predecessors.has(ticket), Instant::now());
             self.predecessors.send(&link.client, ticket, *token, &self.port.shared.names);
         }
         let answers = self.answers.0.clone();
@@ -712,40 +704,6 @@ impl SiteLoop {
             return self.stopping(StopEvent::Spare((ticket.clone(), *token), failure));
         }
         self.pump.answered(line, order, answer);
-    }
-
-    /// A check that a reload has not changed keeps its rhythm and its count of failures.
-    fn begin_checking(&mut self, ticket: &TicketName, token: Token) {
-        let checks = self.hooks(ticket).map(|hooks| hooks.checks).unwrap_or_default();
-        let mut before = self.checking.remove(ticket).unwrap_or_default();
-        let begin = |check: Check| match before.iter().position(|running| running.is(token, &check)) {
-            Some(index) => before.swap_remove(index),
-            None => {
-                let run = self.run(ticket, Some(token), "check", check.hook.clone());
-                Checking::begin(
-                    run,
-                    token,
-                    check,
-                    (self.launchers.clone(), self.lookout.clone()),
-                    self.unhealthy.0.clone(),
-                )
-            }
-        };
-        let checking: Vec<Checking> = checks.into_iter().map(begin).collect();
-        if !checking.is_empty() {
-            self.checking.insert(ticket.clone(), checking);
-        }
-    }
-
-    fn note_unhealthy(&mut self, ticket: &TicketName, why: &str, running_at_ns: Option<u64>) {
-        self.checking.remove(ticket);
-        self.started.end(ticket);
-        let text = format!("{ticket} failed its health check: {why}");
-        self.note(
-            Some(ticket),
-            text,
-            Content::CheckFailedTooOften(Failed { why: Some(why.to_owned()), running_at_ns }),
-        );
     }
 
     /// Handles a reload. Checks continue under the new configuration, and the protocol gets it once it has

@@ -1,10 +1,11 @@
 //! Forecasts the failover of a ticket whose holder fails.
 
 use sitegate_api::Forecast;
-use sitegate_protocol::{Hindrance, Intent, MemberId, Now, Registers, Span, TicketName, Wanted};
+use sitegate_protocol::{Hindrance, Intent, MemberId, Now, Registers, SLOW_START, Span, TicketName, Wanted};
 
 use crate::facts::{Change, Facts};
 use crate::settle::{Obstacle, Outcome, Start};
+use crate::snapshot::Ticket;
 
 impl Facts<'_> {
     /// The holder of `ticket`, and where the ticket runs if that site is lost; `None` unless a current member
@@ -105,15 +106,16 @@ impl Facts<'_> {
                 let tickets = self.settings.tickets.len();
                 let longest =
                     |expire, after| timing.failover_max(expire, after, false, start.rank.into(), tickets);
+                let mut start_ms = crate::databases::backlog_ms(ticket, start.site);
                 let within = if holder.is_reachable && !holder.is_silent {
+                    start_ms = start_ms.max(last_start_ms(ticket, [holder.id, start.site]));
                     longest(tenancy.expire, tenancy.acquire_after)
                 } else {
                     let guard = ticket.view.guard.as_ref().and_then(|guard| view.remaining(guard, now));
                     longest(guard.unwrap_or(Span::ZERO), Span::ZERO)
                 };
                 forecast.successor = Some(self.prospects.name(start.site).to_owned());
-                forecast.within_ms =
-                    Some(within.as_millis().saturating_add(crate::databases::backlog_ms(ticket, start.site)));
+                forecast.within_ms = Some(within.as_millis().saturating_add(start_ms));
                 forecast.loss = crate::databases::loss(ticket, tenancy, start.site);
                 forecast.awaits = start.awaits.map(|needed| needed.to_string());
             }
@@ -121,4 +123,10 @@ impl Facts<'_> {
         }
         Some(forecast)
     }
+}
+
+/// The length of the last slow start of `ticket` at one of these `sites`.
+fn last_start_ms(ticket: &Ticket, sites: [MemberId; 2]) -> u64 {
+    let slow = sites.into_iter().filter_map(|site| ticket.view.attributes_at(site)?.of.get(SLOW_START));
+    slow.max_by_key(|it| it.at).and_then(|it| it.value.parse::<u64>().ok()).unwrap_or(0).saturating_mul(1000)
 }

@@ -9,6 +9,7 @@
 
 mod causes;
 mod commands;
+mod condition;
 mod databases;
 pub mod example;
 mod facts;

@@ -10,7 +10,7 @@ use sitegate_protocol::{LocalState, MemberId, TicketName};
 use crate::facts::Facts;
 use crate::prospects::Prospects;
 use crate::report::Runs;
-use crate::settle::{Obstacle, Outcome, Route, Start};
+use crate::settle::{Obstacle, Outcome};
 use crate::snapshot::{Snapshot, Ticket};
 use crate::symptom::{OwnProblem, TicketSample};
 
@@ -33,8 +33,8 @@ pub struct OwnServices {
     /// The services that are down, each with the reason.
     pub down: BTreeMap<TicketName, String>,
     unknown: BTreeSet<TicketName>,
-    /// The manual tickets that are starting. The protocol tracks that only for leased ones.
-    pub manual_starts: BTreeSet<TicketName>,
+    /// The starts that the protocol does not track: those of manual tickets, and those that wait for a health check.
+    pub open_starts: BTreeSet<TicketName>,
     /// The tickets that are being given up, and keep running until their group's replicas have caught up.
     pub catching_up: BTreeSet<TicketName>,
 }
@@ -53,16 +53,19 @@ pub struct ReportedServices {
 
 impl OwnServices {
     /// The services according to the site's `findings`.
-    pub fn of(findings: &[OwnProblem], manual_starts: BTreeSet<TicketName>) -> Self {
+    pub fn of(findings: &[OwnProblem], open_starts: BTreeSet<TicketName>) -> Self {
         let with = |id: ProblemId| {
             let found = findings.iter().filter(move |finding| finding.id == id);
             found.filter_map(|finding| Some((finding.ticket.clone()?, &finding.text)))
         };
         Self {
             down: with(ProblemId::ServiceDown).map(|(ticket, text)| (ticket, text.clone())).collect(),
-            manual_starts,
+            open_starts,
             catching_up: BTreeSet::new(),
-            unknown: with(ProblemId::ServiceUnknown).map(|(ticket, _)| ticket).collect(),
+            unknown: with(ProblemId::ServiceUnknown)
+                .chain(with(ProblemId::ServiceDisabled))
+                .map(|(ticket, _)| ticket)
+                .collect(),
         }
     }
 
@@ -72,7 +75,7 @@ impl OwnServices {
         match local.state {
             _ if self.down.contains_key(name) => Some(ServiceState::Down),
             LocalState::Arming => Some(ServiceState::Starting),
-            LocalState::Held if local.starting || self.manual_starts.contains(name) => {
+            LocalState::Held if local.starting || self.open_starts.contains(name) => {
                 Some(ServiceState::Starting)
             }
             LocalState::Held if !self.unknown.contains(name) => Some(ServiceState::Running),
@@ -117,51 +120,6 @@ impl Outlook {
         sample
     }
 
-    /// The first reason why a granted ticket does not run, or could not fail over, at this moment. Unlike a
-    /// problem, it has no grace period.
-    pub fn why_unsettled(&self, snapshot: &Snapshot) -> Option<String> {
-        let facts = self.facts(snapshot);
-        let granted = || snapshot.tickets.into_iter().filter(|(_, it)| it.is_granted() && it.view.listed);
-        let of_holder = |(name, ticket): (&TicketName, &Arc<Ticket>)| {
-            let holder = ticket.view.ownership.held().filter(|_| self.is_holder_unreachable(ticket))?.site;
-            Some(format!("{} holds {name}, and is unreachable", self.prospects.name(holder)))
-        };
-        let of_running = |(name, ticket): (&TicketName, &Arc<Ticket>)| match facts.settle(name) {
-            Outcome::Runs(_) if self.runs(name, ticket) => None,
-            Outcome::Runs(site) if self.service(name, ticket) == Some(ServiceState::Starting) => {
-                Some(format!("{name} is starting at {}", self.prospects.name(site)))
-            }
-            Outcome::Runs(site) => {
-                Some(format!("{name} is not known to run at {}", self.prospects.name(site)))
-            }
-            Outcome::Starts(Start { route: Route::Lease(holder), site, .. }) => {
-                let (holder, site) = (self.prospects.name(holder), self.prospects.name(site));
-                Some(format!(
-                    "{holder} is not renewing {name}; {site} takes over unless {holder} is back in time"
-                ))
-            }
-            Outcome::Starts(start) => {
-                Some(format!("{name} is on its way to {}", self.prospects.name(start.site)))
-            }
-            Outcome::Nowhere(why) => {
-                Some(format!("{name} has no site to run at: {}", self.prospects.describe(&why)))
-            }
-        };
-        let of_failover = |(name, ticket): (&TicketName, &Arc<Ticket>)| {
-            let why =
-                crate::databases::why_no_failover(ticket, &facts.failover_fault(name)?, &self.prospects);
-            Some(format!("no site could take {name} over now: {why}"))
-        };
-        let of_fencing = |(name, _)| self.prospects.members.iter().find_map(|it| it.why_fencing(name));
-        let settling = self.prospects.members.iter().find(|it| it.is_settling && granted().next().is_some());
-        granted()
-            .find_map(of_holder)
-            .or_else(|| granted().find_map(of_running))
-            .or_else(|| granted().find_map(of_failover))
-            .or_else(|| granted().find_map(of_fencing))
-            .or_else(|| Some(format!("{} has only just connected", settling?.name)))
-    }
-
     /// Why the service is down at the holder, if it is.
     pub fn why_service_down(&self, name: &TicketName, ticket: &Ticket) -> Option<String> {
         let holder = ticket.view.ownership.held()?.site;
@@ -189,14 +147,11 @@ impl Outlook {
         self.prospects.member(member).is_some_and(|it| it.reports && !it.votes)
     }
 
-    /// Whether the ticket has a problem that its snapshot alone does not show.
+    /// Whether the ticket is not healthy, or has a problem that its snapshot alone does not show.
     pub fn needs_attention(&self, name: &TicketName, ticket: &Ticket, snapshot: &Snapshot) -> bool {
         let facts = self.facts(snapshot);
-        let is_blocked = facts.failover_fault(name).is_some()
-            || matches!(facts.failover(name), Some((_, Outcome::Nowhere(Obstacle::TakeoverLimit))));
-        is_blocked
-            || self.is_holder_unreachable(ticket)
-            || self.service(name, ticket) == Some(ServiceState::Down)
+        self.flaw(&facts, name, ticket).is_some()
+            || matches!(facts.failover(name), Some((_, Outcome::Nowhere(Obstacle::TakeoverLimit))))
     }
 
     /// Whether a reader who saw the ticket under `earlier` would see it differently now, countdowns aside.

@@ -27,6 +27,9 @@ pub fn is_unmanaged(is_paused: bool, token: Token, attributes: Option<&Attribute
 /// value has no meaning.
 pub const UNREADY: &str = "sitegate-unready";
 
+/// The attribute with the length of the service's last start at a site, in seconds. A quick start removes it.
+pub const SLOW_START: &str = "sitegate-slow-start";
+
 /// Wall-clock time in ms since 1970. Only the age of attributes depends on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Date(pub u64);

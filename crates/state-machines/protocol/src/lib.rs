@@ -61,7 +61,7 @@ mod view;
 
 pub use attributes::{
     Asked, Attribute, Attributes, Change, Comparison, Conditions, Date, Occasion, OnlyIf, Prerequisite,
-    UNMANAGED, UNREADY, Writers, is_unmanaged,
+    SLOW_START, UNMANAGED, UNREADY, Writers, is_unmanaged,
 };
 pub use author::Author;
 pub use command::{Caller, Command, CommandId, CommandRefusal, Done, Errand, Reply, Revocation};

@@ -44,7 +44,7 @@ pub struct CommandRequest {
     /// With `pause`: the holder neither restarts the service nor acts on failed checks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unmanaged: bool,
-    /// For `grant` and `move`: report what would happen, and change nothing. An older member refuses the
+    /// For `grant`, `move` and `standby`: report what would happen, and change nothing. An older member refuses the
     /// request.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,

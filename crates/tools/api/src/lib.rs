@@ -18,6 +18,7 @@ mod http;
 mod open_enum;
 #[cfg(all(test, feature = "client"))]
 mod openapi;
+mod overall;
 pub mod postgres;
 mod problem;
 mod query;
@@ -41,6 +42,7 @@ pub use formation::{
 #[cfg(feature = "client")]
 pub use formation::{ReloadAnswer, Reloaded};
 pub use http::{BUNDLE_HEADER, ErrorBody, KEEP_ALIVE_HEADER, MEMBER_DNS_NAME, ROLL_PATH, SUDO_HEADER};
+pub use overall::{Overall, Urgency};
 pub use problem::*;
 pub use query::{
     ConfigQuery, HistoryQuery, MetricsQuery, StatusQuery, TicketFilter, TicketMetricsQuery, WatchQuery,

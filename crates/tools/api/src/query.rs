@@ -46,8 +46,7 @@ open_enum! {
         Free = "free",
         /// The ticket is paused.
         Paused = "paused",
-        /// The ticket should run and does not, is paused, is being fenced, is held twice, or could not fail over
-        /// now.
+        /// The ticket is not healthy, is paused, is being fenced, or is held twice.
         Attention = "attention",
     }
 }

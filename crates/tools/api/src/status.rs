@@ -308,6 +308,10 @@ pub struct TicketStatus {
     /// The state of the gated service at the holder; null if the ticket is free or the state is not known.
     #[serde(default)]
     pub service: Option<ServiceState>,
+    /// The worst condition of the ticket and its followers. Omitted if no site is to run the ticket, and by members
+    /// before 0.7.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<Condition>,
     /// The failover that would follow a failure of the holder, or that is in progress. Null unless a site
     /// holds a leased ticket.
     #[serde(default)]
@@ -342,7 +346,8 @@ pub struct Forecast {
     pub holder_unreachable_ms: Option<u64>,
     /// The site that takes over; null if none would.
     pub successor: Option<String>,
-    /// The longest time until the successor has the ticket, counted from now.
+    /// The longest time until the successor has the ticket, counted from now. While the holder is reachable, it includes the
+    /// service's last start, if that took 10 s or more.
     pub within_ms: Option<u64>,
     /// A ticket that has to start first. The time of that start comes on top of `within_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -358,6 +363,20 @@ pub struct Forecast {
     /// Whether the holder keeps running without a quorum, so that a failover needs an attestation.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub running_alone: bool,
+}
+
+open_enum! {
+    /// Whether a ticket's clients are served at this moment.
+    Condition {
+        /// The service runs, and nothing stands in the way of a failover.
+        Healthy = "healthy",
+        /// The service runs, but could not fail over, or is about to stop.
+        Degraded = "degraded",
+        /// No site holds the ticket, or its service is starting or has failed.
+        Down = "down",
+        /// The holder is unreachable, or cannot tell whether the service runs.
+        Unknown = "unknown",
+    }
 }
 
 open_enum! {

@@ -103,6 +103,9 @@ pub struct CheckedTicket {
     /// This host's `failover-after`.
     #[serde(skip)]
     pub failover_after: Option<std::time::Duration>,
+    /// The `within` of this host's `start`, unless it has no limit of its own.
+    #[serde(skip)]
+    pub start_within: Option<std::time::Duration>,
     /// The check that the lease can be renewed in time.
     pub renewal: CheckedRenewal,
     /// The check that fencing ends in time; none if this host has no fence plan for the ticket.

@@ -233,6 +233,7 @@ impl<'a> Host<'a> {
             with: terms.needs.with.as_ref().map(ToString::to_string),
             critical: terms.needs.with.as_ref().map(|_| terms.needs.is_critical),
             failover_after: self.fence.and_then(|fence| fence.resources.get(name)?.failover_after),
+            start_within: self.fence.and_then(|fence| fence.resources.get(name)?.start_within()),
             renewal: CheckedRenewal {
                 needed_ms: millis(renewal.needed),
                 available_ms: millis(renewal.available),

@@ -17,8 +17,9 @@
  *   intent_version: number,
  *   holder: ?string, holders?: string[], token: number, takeover: string, expire_ms: number, acquire_after_ms: number,
  *   local: ?{state: string, fence_failing: boolean}, attributes: {site: string, name: string, value: string}[],
- *   service: ?string, forecast: ?Forecast, with?: string, critical?: boolean}} Ticket
- * @typedef {{status: Status, headline: ?string, stranded: Ticket[], now_ms: number, failure: ?string, chosen: ?string, has_fallback: boolean,
+ *   service: ?string, condition?: string, forecast: ?Forecast, with?: string, critical?: boolean}} Ticket
+ * @typedef {{status: Status, overall: {state: "ok" | "warning" | "critical" | "unknown", why: ?string}, stranded: Ticket[],
+ *   now_ms: number, failure: ?string, chosen: ?string, has_fallback: boolean,
  *   is_fallback: boolean, is_host_certificate: boolean, operate: boolean}} Overview
  * @typedef {{tickets: Ticket[], more: ?string}} Page
  * @typedef {{headline: string, reasons: string[], next: {what: string, in_ms: ?number}[], status: Ticket}} Explanation
@@ -26,8 +27,9 @@
  * @typedef {{id: string, at: string, kind: string, ticket: ?string, text: string, transfer?: Transfer, problem?: Problem,
  *   incident?: {text: string}, part_of?: string}} StoryEvent
  * @typedef {{events: StoryEvent[], missing: string[], is_truncated: boolean}} Story
- * @typedef {{command: string, ticket?: string, site?: string, keep?: boolean, reason: string, request: number}} Command
- * @typedef {{event: string, text?: string, hint?: string}} Progress
+ * @typedef {{command: string, ticket?: string, site?: string, keep?: boolean, dry_run?: boolean, reason: string, request: number}} Command
+ * @typedef {{event: string, text?: string, hint?: string, holder?: ?string}} Progress
+ * @typedef {{starting: number, failed: number, given_up: number, text: string}} Starts
  */
 
 /** Data older than this is not presented as the current state. */
@@ -174,4 +176,10 @@ export async function* send(command) {
     unfinished = lines.pop() ?? "";
     for (const line of lines) yield JSON.parse(line);
   }
+}
+
+/** How far `site` has come with the start of `ticket` and its followers. @param {string} site @param {string} ticket */
+export async function starts(site, ticket) {
+  const response = await request(`starts?${new URLSearchParams({ site, ticket })}`, { signal: AbortSignal.timeout(REPLY_WITHIN_MS) });
+  return /** @type {Starts} */ ((await response.json()).value);
 }

@@ -1,6 +1,6 @@
 // The dialog that confirms a command, sends it, and shows its progress.
 
-import { asRequestError, send } from "./api.js";
+import { asRequestError, send, starts } from "./api.js";
 import { byId, count, h, show, state } from "./dom.js";
 
 /** @import { Command, Status, Ticket } from "./api.js" */
@@ -14,7 +14,11 @@ const target = byId("command-site", HTMLSelectElement);
 const keep = byId("command-keep", HTMLInputElement);
 const reason = byId("command-reason", HTMLInputElement);
 const confirm = byId("command-confirm", HTMLButtonElement);
-const close = byId("command-close", HTMLButtonElement);
+const progress = byId("command-progress", HTMLElement);
+
+const START_POLL_MS = 500;
+/** How long the dialog follows a start. */
+const START_WITHIN_MS = 600_000;
 
 /** The title, the effect and the button. @param {Kind} kind @param {string} name @param {?string} holder @param {Status} status */
 function words(kind, name, holder, status) {
@@ -58,23 +62,61 @@ export function askToConfirm(kind, name, status, isLive, ticket) {
   byId("command-keep-label", HTMLElement).hidden = kind !== "standby";
   fields.disabled = confirm.hidden = confirm.disabled = false;
 
+  /** @param {string} why @returns {Command} */
+  const asked = (why) => ({
+    command: kind,
+    ...(kind === "standby" || kind === "online" ? { site: name, keep: keep.checked } : { ticket: name }),
+    ...(kind === "move" && { site: target.value }),
+    reason: why,
+    request: newKey(),
+  });
+  /** The dry run of the current choices, until its notes are shown. @type {?Promise<string[]>} */
+  let preview = null;
+  const startPreview = async () => {
+    const own = (preview = isLive && (kind === "move" || kind === "standby") ? notesOf(asked("dry run")) : null);
+    const notes = await own;
+    if (!notes || own !== preview || form.onsubmit !== submit) return;
+    preview = null;
+    show(
+      "command-progress",
+      notes.map((text) => h("p", {}, state(kind === "move" ? "neutral" : "warning", text))),
+    );
+  };
   /** Fixed at the first attempt, so that a retry is the same command with the same idempotency key. @type {Command | undefined} */
   let command;
-  const submit = (/** @type {SubmitEvent} */ event) => {
+  const submit = async (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
-    const subject = kind === "standby" || kind === "online" ? { site: name, keep: keep.checked } : { ticket: name };
-    command ??= {
-      command: kind,
-      ...subject,
-      ...(kind === "move" && { site: target.value }),
-      reason: reason.value.trim(),
-      request: newKey(),
-    };
+    confirm.disabled = true;
+    const unseen = (await preview) ?? [];
+    if (form.onsubmit !== submit) return;
+    confirm.disabled = false;
+    // A note that has only just appeared needs another confirmation.
+    if (unseen.length > 0 || !dialog.open) return;
+    command ??= asked(reason.value.trim());
     run(command, () => form.onsubmit === submit);
   };
+  target.onchange = keep.onchange = startPreview;
   form.onsubmit = submit;
   dialog.showModal();
   reason.focus();
+  startPreview();
+}
+
+/** The steps and warnings of a dry run of `command`. If it fails, the command itself will say why. @param {Command} command */
+async function notesOf(command) {
+  const lines = await Array.fromAsync(send({ ...command, dry_run: true })).catch(() => []);
+  return lines.flatMap(({ event, text }) => (event === "note" ? [text ?? ""] : event === "refused" ? [`This would be refused: ${text}`] : []));
+}
+
+/** Why `ticket` does not run at `site` after its start; null if it does. @param {string} site @param {string} ticket */
+async function whyNotStarted(site, ticket) {
+  const until = Date.now() + START_WITHIN_MS;
+  for (;;) {
+    const { starting, failed, given_up, text } = await starts(site, ticket);
+    if (failed + given_up > 0 || (starting > 0 && Date.now() > until)) return text;
+    if (starting === 0) return null;
+    await new Promise((resolve) => setTimeout(resolve, START_POLL_MS));
+  }
 }
 
 /** 53 random bits, which JSON numbers hold exactly; never 0. */
@@ -96,16 +138,17 @@ async function run(command, isShown) {
   };
   fields.disabled = confirm.disabled = true;
   show("command-close", "Close");
-  close.focus();
+  progress.focus();
   report("busy", "Sending. Closing this dialog does not cancel the command.");
   /** Why the outcome is unknown; null once it is known. @type {?string} */
   let doubt = "the connection has ended";
   let wasSent = true;
   try {
-    for await (const { event, text, hint } of send(command)) {
+    for await (const { event, text, hint, holder } of send(command)) {
       if (event === "recorded") report("busy", "A quorum has recorded the command.");
       if (event === "waiting") report("busy", text ?? "");
-      if (event === "done") report("ok", `Done: ${text}`);
+      if (event === "note") report("warning", text ?? "");
+      if (event === "done") await finish(command, holder, text ?? "", report);
       if (event === "refused") report("critical", `Refused: ${text}${hint ? `. Hint: ${hint}` : ""}`);
       if (event === "done" || event === "refused") doubt = null;
       if (event === "timeout") doubt = text ?? "timed out";
@@ -121,4 +164,19 @@ async function run(command, isShown) {
   confirm.hidden = doubt === null;
   confirm.disabled = false;
   show("command-confirm", "Send again");
+}
+
+/**
+ * A move is done only when the service runs.
+ * @param {Command} command @param {?string | undefined} holder @param {string} text @param {(tone: Tone, text: string) => void} report
+ */
+async function finish({ command, ticket }, holder, text, report) {
+  if (command !== "move" || !holder || !ticket) return report("ok", `Done: ${text}`);
+  report("busy", `${holder} has the ticket, and starts the service.`);
+  try {
+    const why = await whyNotStarted(holder, ticket);
+    report(why === null ? "ok" : "critical", why === null ? `Done: ${text}` : `Failed: ${why}`);
+  } catch (error) {
+    report("warning", `Whether the service has started is unknown: ${asRequestError(error).message}`);
+  }
 }

@@ -1,5 +1,7 @@
 // Builds and updates the document. Strings only ever become text nodes or attribute values, never markup.
 
+import { inLocalTime } from "./time.js";
+
 /** @typedef {Node | string | null | undefined | false} Item */
 /** @typedef {Item | Item[]} Child */
 /** @typedef {Record<string, string | number | boolean | null | undefined>} Attributes */
@@ -103,7 +105,7 @@ export function state(tone, text) {
 
 /** A sentence of sitegate's, with its commands as code. @param {string} text @returns {Item[]} */
 export function prose(text) {
-  return text.split(/`([^`]+)`/).map((part, index) => (index % 2 === 0 ? part : h("code", {}, part)));
+  return text.split(/`([^`]+)`/).map((part, index) => (index % 2 === 0 ? inLocalTime(part) : h("code", {}, part)));
 }
 
 /** A line that qualifies a panel's data. @param {string} text */

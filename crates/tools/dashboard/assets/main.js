@@ -17,6 +17,8 @@ import { isLive, showVerdict } from "./verdict.js";
 const POLL_EVERY_MS = 400;
 /** Events that "Show older events" adds. */
 const EVENTS_STEP = 15;
+/** The problems of a member that is away. The first becomes the second when its last ticket has failed over. */
+const ABSENCE = ["holder-unreachable", "member-unreachable"];
 const THEMES = ["auto", "light", "dark"];
 
 const search = byId("search", HTMLInputElement);
@@ -45,8 +47,8 @@ const view = {
   allProblems: false,
   member: "",
   segment: "",
-  /** The ticket of the problem whose runbook is open, if it has one. */
-  runbookTicket: "",
+  /** The ticket and the member of the problem whose runbook is open, if it has them. */
+  subject: { ticket: "", member: "" },
   /** What the sheet shows. @type {?{kind: "ticket" | "runbook", name: string}} */
   sheet: null,
   theme: "auto",
@@ -119,11 +121,14 @@ function render() {
 
 /** @param {string} id @param {Problem[]} problems */
 function runbookSheet(id, problems) {
-  const current = problems.filter((problem) => problem.id === id && (problem.ticket ?? "") === view.runbookTicket);
+  const { ticket, member } = view.subject;
+  const isSame = (/** @type {Problem} */ it) =>
+    ABSENCE.includes(id) ? ABSENCE.includes(it.id) && it.member === member : it.id === id && (it.ticket ?? "") === ticket;
+  const current = problems.filter(isSame);
   const markdown = manual.value?.markdown;
   return [
     h("p", {}, h("strong", {}, prose(current[0]?.text ?? "This problem has ended."))),
-    markdown ? runbook(markdown, view.runbookTicket) : manual.isPending && empty("Loading…"),
+    markdown ? runbook(markdown, view.subject) : manual.isPending && empty("Loading…"),
     h("p", { class: "quiet" }, `In the manual: ${current[0]?.runbook ?? "docs/runbooks.md"}`),
   ];
 }
@@ -166,8 +171,8 @@ const ACTIONS = {
   online: command("online"),
   details: (name) => openSheet("ticket", name, name),
   runbook(subject) {
-    const [id, ticket] = subject.split(" ");
-    view.runbookTicket = ticket;
+    const [id, ticket, member] = subject.split(" ");
+    view.subject = { ticket, member };
     openSheet("runbook", id, `Runbook: ${id}`);
   },
   help: () => byId("help", HTMLDialogElement).showModal(),

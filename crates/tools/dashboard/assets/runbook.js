@@ -49,9 +49,11 @@ function block(text) {
   );
 }
 
-/** @param {string} markdown @param {string} ticket takes the place of the manual's example in commands */
-export function runbook(markdown, ticket) {
-  const named = markdown.replace(/```[^]*?```|`[^`]+`/g, (code) => code.replace(/(?<![\w-])(db|TICKET)(?![\w-])/g, (word) => ticket || word));
+/** @param {string} markdown @param {{ticket: string, member: string}} subject takes the place of the manual's examples in commands */
+export function runbook(markdown, { ticket, member }) {
+  const named = markdown.replace(/```[^]*?```|`[^`]+`/g, (code) =>
+    code.replace(/(?<![\w-])(db|TICKET)(?![\w-])|(?<=attest-dead )paris/g, (word) => (word === "paris" ? member || "SITE" : ticket || word)),
+  );
   return named.split(/^ *```.*$/m).flatMap((part, index) =>
     index % 2 === 1
       ? [h("pre", {}, part.replace(/^\n|\s+$/g, ""))]

@@ -7,6 +7,9 @@ import { seconds } from "./time.js";
 /** @import { Feed, Page, Status, Ticket } from "./api.js" */
 /** @import { Tone } from "./dom.js" */
 
+/** By a ticket's condition. @type {Record<string, Tone>} */
+const TONES = { healthy: "ok", degraded: "warning", down: "critical", unknown: "unknown" };
+
 /** What happens to a ticket whose holder is unreachable. @param {Ticket} ticket @param {number} ageMs */
 export function countdown({ forecast, takeover }, ageMs) {
   if (!forecast) return takeover === "manual" ? "No failover: manual ticket" : "Failover pending";
@@ -31,14 +34,15 @@ export function condition(ticket, status) {
   const has = (/** @type {string} */ id) => status.problems?.some((problem) => problem.id === id && problem.ticket === ticket.ticket);
   if (holders && holders.length > 1) return ["critical", "Granted twice"];
   if (local?.fence_failing || has("fencing-fails")) return ["critical", "Fencing fails"];
-  if (isStranded(ticket, status)) return ["critical", "Holder unreachable"];
-  if (!holder && wanted === "managed") return ["critical", "Not running"];
-  if (!holder) return ["neutral", wanted === "revoked" ? "Revoked" : "Not granted"];
-  if (service === "down") return ["critical", "Service down"];
-  if (has("ticket-not-running")) return ["critical", "Not running"];
+  if (!holder && wanted !== "managed") return ["neutral", wanted === "revoked" ? "Revoked" : "Not granted"];
+  const tone = TONES[ticket.condition ?? ""] ?? "neutral";
+  if (isStranded(ticket, status)) return [tone, "Holder unreachable"];
+  if (!holder || has("ticket-not-running")) return [tone, "Not running"];
+  if (service === "down") return [tone, "Service down"];
   if (holder === status.member && ["stopping", "fencing", "stopped"].includes(local?.state ?? "")) return ["busy", "Stopping"];
   if (service === "starting") return ["busy", "Starting"];
-  return ["ok", service === "running" ? "Running" : "Held"];
+  if (service !== "running") return [tone, "In doubt"];
+  return [tone, ticket.condition === "down" ? "Group is down" : ticket.condition === "unknown" ? "Group in doubt" : "Running"];
 }
 
 /** The roles, sync state and lag of a ticket's PostgreSQL pair. @param {Ticket} ticket @param {Status} status */
@@ -111,7 +115,7 @@ export function showTickets(page, status, { pageNumber, isFiltered, canOperate, 
   show(
     "filter",
     option("", "All tickets"),
-    option("state=attention", "Not running or paused"),
+    option("state=attention", "Not healthy, or paused"),
     option("state=paused", "Paused"),
     option("state=free", "Without a holder"),
     sites.map(({ name }) => option(`holder=${name}`, `Held by ${name}`)),

@@ -29,3 +29,9 @@ export function clock(unixMs) {
 export function withLocalTime(text, at) {
   return at ? text.replace(/\d\d:\d\d:\d\d UTC/, clock(Date.parse(at))) : text;
 }
+
+/** The same for a sentence whose times have no date. @param {string} text */
+export function inLocalTime(text) {
+  const today = new Date().toISOString().slice(0, 10);
+  return text.replace(/([01]\d|2[0-3]):[0-5]\d:[0-5]\d UTC/g, (time) => TIME.format(Date.parse(`${today}T${time.slice(0, 8)}Z`)));
+}

@@ -2,7 +2,7 @@
 
 import { action, count, h, icon, notice, prose, show, state, svg } from "./dom.js";
 import { countdown, failsOverWithLeader } from "./tickets.js";
-import { clock, seconds } from "./time.js";
+import { clock, inLocalTime, seconds } from "./time.js";
 
 /** @import { Feed, Overview, Problem, Status, Ticket } from "./api.js" */
 /** @import { Tone } from "./dom.js" */
@@ -41,30 +41,13 @@ export function showVerdict(overview, allProblems) {
 }
 
 /** @param {Overview} overview @returns {Verdict} */
-function judge({ status, headline, stranded }) {
-  const { members, summary, problems } = status;
+function judge({ status: { members, summary }, overall: { state, why } }) {
   const reachable = members.filter((member) => member.reachable).length;
-  const tickets = (summary.running ?? summary.tickets - summary.free).toLocaleString("en");
   const detail =
-    `${tickets} of ${count(summary.tickets, "ticket")} ${summary.running === undefined ? "held" : "running"} · ` +
+    `${(summary.running ?? 0).toLocaleString("en")} of ${count(summary.tickets, "ticket")} running · ` +
     `${reachable} of ${count(members.length, "member")} reachable`;
-  const worst = (headline ?? status.warnings[0] ?? "").replaceAll("`", "");
-  const critical = problems?.filter((problem) => problem.severity === "critical").length ?? 0;
-  const warnings = (problems ?? status.warnings).length - critical;
-  if (critical > 0 || stranded.length > 0) {
-    const lost = [...new Set(stranded.map((ticket) => ticket.holder))];
-    const what = lost.length > 0 ? `${lost.join(" and ")} ${lost.length > 1 ? "are" : "is"} unreachable` : worst;
-    return { tone: "critical", title: `Critical: ${what}`, detail };
-  }
-  if (warnings > 0) return { tone: "warning", title: `Warning: ${worst}`, detail };
-  if (problems === null) {
-    return {
-      tone: "neutral",
-      title: "No warnings",
-      detail: `${detail}. ${status.member} runs an older sitegate, which detects fewer problems.`,
-    };
-  }
-  return { tone: "ok", title: "Healthy", detail: `No problems · ${detail}` };
+  if (state === "ok") return { tone: state, title: "Healthy", detail: `No problems · ${detail}` };
+  return { tone: state, title: `${state[0].toUpperCase()}${state.slice(1)}: ${inLocalTime(why ?? "").replaceAll("`", "")}`, detail };
 }
 
 /** @param {Feed<Overview>} overview @returns {Verdict} */
@@ -159,13 +142,13 @@ function timer(name, text, pastMs, leftMs, since) {
 }
 
 /** @param {Status} status @param {boolean} all */
-function problems({ problems, warnings }, all) {
-  const every = problems?.length ?? warnings.length;
-  const causes = byCause(problems ?? []).map(([cause, ...consequences]) => [
+function problems(status, all) {
+  const every = status.problems?.length ?? 0;
+  const causes = byCause(status.problems ?? []).map(([cause, ...consequences]) => [
     problem(cause, consequences),
     all ? consequences.map((it) => problem(it, [])) : [],
   ]);
-  const rows = problems ? causes.flat(2) : warnings.map((text) => h("li", {}, state("warning", "Warning"), h("span", {}, text)));
+  const rows = causes.flat(2);
   const toggle = all ? "Show fewer problems" : `Show all ${count(every, "problem")}`;
   return (
     rows.length > 0 &&
@@ -173,7 +156,7 @@ function problems({ problems, warnings }, all) {
       "ul",
       { class: "problems", "aria-label": "Problems" },
       all ? rows : rows.slice(0, PROBLEMS_SHOWN),
-      every > Math.min(PROBLEMS_SHOWN, problems ? causes.length : every) &&
+      every > Math.min(PROBLEMS_SHOWN, causes.length) &&
         h("li", { "data-key": "toggle", class: "more" }, h("button", { class: "link", ...action("problems") }, toggle)),
     )
   );
@@ -191,7 +174,7 @@ function byCause(problems) {
 }
 
 /** @param {Problem} problem @param {Problem[]} consequences */
-function problem({ id, severity, ticket, text, started_at, occurrence, caused_by }, consequences) {
+function problem({ id, severity, ticket, member, text, started_at, occurrence, caused_by }, consequences) {
   const isCritical = [severity, ...consequences.map((it) => it.severity)].includes("critical");
   const more = consequences.length > 0 && h("span", { class: "quiet" }, ` · causes ${count(consequences.length, "more problem")}`);
   return h(
@@ -200,6 +183,6 @@ function problem({ id, severity, ticket, text, started_at, occurrence, caused_by
     isCritical ? state("critical", "Critical") : state("warning", "Warning"),
     h("span", {}, prose(text), more),
     h("time", { class: "quiet", datetime: started_at }, `since ${clock(Date.parse(started_at))}`),
-    h("button", { "aria-label": `Runbook for ${id}`, ...action("runbook", `${id} ${ticket ?? ""}`) }, "Runbook"),
+    h("button", { "aria-label": `Runbook for ${id}`, ...action("runbook", `${id} ${ticket ?? ""} ${member ?? ""}`) }, "Runbook"),
   );
 }

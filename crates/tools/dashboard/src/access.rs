@@ -74,6 +74,9 @@ impl Token {
 pub(crate) async fn guard(State(token): State<Arc<Token>>, request: Request, next: Next) -> Response {
     let mut response = match token.admit(&request) {
         Ok(()) => next.run(request).await,
+        Err(refusal) if request.headers().get("sec-fetch-mode").is_some_and(|it| it == "navigate") => {
+            refusal.into_page()
+        }
         Err(refusal) => refusal.into_response(),
     };
     response.headers_mut().extend(HEADERS.map(|(name, value)| (name, HeaderValue::from_static(value))));

@@ -35,6 +35,13 @@ impl From<sitegate_api::Error> for RequestError {
     }
 }
 
+impl RequestError {
+    /// The error as a sentence, for a request that a person has typed.
+    pub(crate) fn into_page(self) -> Response {
+        (self.status, format!("Sorry, {}: {}.\n", self.error, self.hint.unwrap_or_default())).into_response()
+    }
+}
+
 impl IntoResponse for RequestError {
     fn into_response(self) -> Response {
         (self.status, Json(ErrorBody { error: self.error, hint: self.hint })).into_response()

@@ -12,7 +12,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use sitegate_api::{Client, Error, StatusQuery, StoryQuery, TicketFilter};
+use sitegate_api::{Client, Error, Overall, StartsQuery, StatusQuery, StoryQuery, TicketFilter};
 use sitegate_host::clock::unix_ms;
 use tokio::sync::{Semaphore, watch};
 
@@ -64,6 +64,7 @@ pub(crate) fn router(latest: watch::Receiver<Latest>, operate: bool) -> Router {
         .route("/{token}/api/overview", get(overview))
         .route("/{token}/api/tickets", get(tickets))
         .route("/{token}/api/explain", get(explain))
+        .route("/{token}/api/starts", get(starts))
         .route("/{token}/api/story", get(story))
         .route("/{token}/api/runbook", get(runbook))
         .route("/{token}/api/commands", post(command))
@@ -79,10 +80,9 @@ fn asset(name: &str) -> Result<Response, RequestError> {
 
 async fn overview(State(shared): App) -> Json<Value> {
     let Latest { reply, chosen, has_fallback, failure } = shared.latest.borrow().clone();
-    let causes = sitegate_api::Cause::all(reply.status.problems.as_deref().unwrap_or_default());
     let overview = json!({
         "status": reply.status,
-        "headline": causes.first().map(|it| it.problem.headline()),
+        "overall": Overall::of(&reply.status),
         "stranded": reply.stranded,
         "now_ms": unix_ms(),
         "failure": failure,
@@ -120,6 +120,11 @@ struct Named {
 
 async fn explain(State(shared): App, uri: Uri, Query(Named { name }): Query<Named>) -> Response {
     shared.relay(&shared.statuses, &uri, |client| async move { client.explain(&name).json().await }).await
+}
+
+async fn starts(State(shared): App, uri: Uri, Query(query): Query<StartsQuery>) -> Response {
+    let starts = |client: Client| async move { Ok(json!(client.group_starts(&query).await?)) };
+    shared.relay(&shared.statuses, &uri, starts).await
 }
 
 async fn story(State(shared): App, uri: Uri, Query(query): Query<StoryQuery>) -> Response {

@@ -119,11 +119,13 @@ async fn redraw(harness: &Harness) -> Result<(), ScenarioError> {
 }
 
 async fn tell_changes(harness: &Harness) -> Result<(), ScenarioError> {
-    let mut every = interval(EVERY);
     let mut last = String::new();
     loop {
-        every.tick().await;
-        let now = match harness.writers().first() {
+        tokio::time::sleep(EVERY).await;
+        // The search reads all of /proc, and this thread also serves the dashboard.
+        let root = harness.root.path().to_owned();
+        let found = tokio::task::spawn_blocking(move || crate::writers::writers(&root)).await;
+        let now = match found.unwrap_or_default().first() {
             Some(writer) => format!("the writer of {} is running", writer.site),
             None => "no writer is running".to_owned(),
         };

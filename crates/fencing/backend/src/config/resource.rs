@@ -140,6 +140,18 @@ impl Resource {
         unusable(&Vec::from_iter(self.drivers()), users)
     }
 
+    /// The sum of the limits of the `start` hooks, without those that wait for as long as their driver sees progress.
+    #[must_use]
+    pub fn start_within(&self) -> Option<Duration> {
+        let parts = self.start.as_ref()?.parts().iter();
+        Some(
+            parts
+                .filter(|it| it.driver.descriptor().start_within != Some(it.within))
+                .map(|it| it.within)
+                .sum(),
+        )
+    }
+
     /// Why this host could not run the resource's hooks. A broken level or announcement does not count: it is
     /// a configuration error, but the service would run. May block.
     #[must_use]

@@ -32,6 +32,12 @@ pub struct LocalTicket {
 }
 
 impl LocalTicket {
+    /// The key `check`, as opposed to a repeated `before-acquire`.
+    #[must_use]
+    pub fn service_check(&self) -> Option<&Check> {
+        self.checks.iter().find(|check| Some(&check.hook) != self.before_acquire.as_ref())
+    }
+
     /// Whether `before-acquire` has `every`, and so must also pass while the ticket is held.
     #[must_use]
     pub fn repeats_before_acquire(&self) -> bool {

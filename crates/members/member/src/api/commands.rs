@@ -71,8 +71,8 @@ pub(super) async fn give(
     body: Result<Json<CommandRequest>, JsonRejection>,
 ) -> Result<Response, ApiError> {
     let Json(mut asked) = body.map_err(|error| ApiError::bad_request(error.body_text(), SEE_MANUAL))?;
-    if asked.dry_run && !matches!(asked.command, Kind::Grant | Kind::Move) {
-        return Err(ApiError::bad_request("`dry_run` is only for `grant` and `move`", SEE_MANUAL));
+    if asked.dry_run && !matches!(asked.command, Kind::Grant | Kind::Move | Kind::Standby) {
+        return Err(ApiError::bad_request("`dry_run` is only for `grant`, `move` and `standby`", SEE_MANUAL));
     }
     if asked.is_conditional() {
         conditional::check(&asked)?;

@@ -330,6 +330,15 @@ impl Page<'_> {
         family("ticket_wanted", "Whether a ticket is granted.", |ticket| {
             Some((ticket.wanted == Wanted::Managed).into())
         })?;
+        let help = "The condition of a ticket and its followers: 0 healthy, 1 degraded, 2 down, 3 unknown.";
+        family("ticket_condition", help, |ticket| {
+            Some(match ticket.condition.as_ref()? {
+                sitegate_api::Condition::Healthy => 0,
+                sitegate_api::Condition::Degraded => 1,
+                sitegate_api::Condition::Down => 2,
+                _ => 3,
+            })
+        })?;
         family("ticket_paused", "Whether a ticket is paused.", |ticket| Some(ticket.paused.into()))?;
         family("ticket_takeovers", "Takeovers of a ticket since the last command.", |ticket| {
             Some(ticket.takeovers.into())

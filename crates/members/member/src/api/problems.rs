@@ -110,7 +110,7 @@ impl Api {
             change_waits_for: self.change_waits_for(observed),
             site: self.shared.site(),
             failed_checks: self.shared.failed_checks(CHECK_COUNTS_FOR),
-            manual_starts: self.shared.manual_starts(),
+            open_starts: self.shared.open_starts(),
             host: self.host(observed),
         };
         let Some(assessment) = self.monitor.assess(&inputs) else { return };

@@ -94,7 +94,7 @@ impl Api {
         let down = sitegate_assess::OwnServices::of(&self.shared.site().findings, BTreeSet::new()).down;
         for (name, ticket) in all.into_iter().filter_map(|name| Some((name, snapshot.tickets.get(name)?))) {
             // The result of a start is recorded before its end, so it is read after the end.
-            let is_starting = self.shared.manual_start(name) == Some(ticket.view.ownership.token());
+            let is_starting = self.shared.open_start(name) == Some(ticket.view.ownership.token());
             let stage = match Stage::of(&ticket.view, names.me(), self.shared.failed_start(name)) {
                 Stage::Started if is_starting => Stage::Starting,
                 Stage::Started if let Some(why) = down.get(name) => Stage::Down(why.clone()),

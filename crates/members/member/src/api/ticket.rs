@@ -104,6 +104,11 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
             .map(|site| names.name(site)),
         after: needs.after.iter().map(ToString::to_string).collect(),
         service: context.outlook.as_ref().and_then(|outlook| outlook.service(name, ticket)),
+        condition: context
+            .outlook
+            .as_ref()
+            .zip(facts.as_ref())
+            .and_then(|(it, facts)| it.condition(facts, name)),
         forecast: facts.and_then(|facts| facts.forecast(name, observed.now)),
         round: view.round.as_ref().map(|round| RoundStatus {
             aim: aim(round.aim),

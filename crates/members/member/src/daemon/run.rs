@@ -287,6 +287,7 @@ fn assemble(
     let router = Arc::clone(&api).router(more.unwrap_or_default());
     let thread = ApiThread::start().map_err(|error| machine(&error))?;
     thread.spawn(crate::api::follow_older_members(Arc::clone(&api)));
+    thread.spawn(crate::api::record_slow_starts(Arc::clone(&api)));
     thread.spawn(crate::api::keep_assessing(Arc::clone(&api)));
     thread.spawn(crate::api::record_events(api));
     let port = Port::new(Arc::clone(&shared), Arc::clone(&peers), router.clone(), thread.clone());

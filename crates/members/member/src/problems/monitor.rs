@@ -83,7 +83,7 @@ pub(crate) struct Inputs<'i> {
     pub(crate) change_waits_for: Option<String>,
     pub(crate) site: Arc<SiteFacts>,
     pub(crate) failed_checks: BTreeSet<TicketName>,
-    pub(crate) manual_starts: BTreeSet<TicketName>,
+    pub(crate) open_starts: BTreeSet<TicketName>,
     pub(crate) host: Host,
 }
 
@@ -357,10 +357,10 @@ impl Memory {
 
     /// Visits all tickets if anything that matters to them has changed. Returns the current prospects.
     fn survey_if_due(&mut self, inputs: &Inputs<'_>, members: &[Seen<'_>]) -> Arc<Prospects> {
-        if !Arc::ptr_eq(&self.site.0, &inputs.site) || self.site.1.manual_starts != inputs.manual_starts {
+        if !Arc::ptr_eq(&self.site.0, &inputs.site) || self.site.1.open_starts != inputs.open_starts {
             let findings = &inputs.site.findings;
             let symptoms = of_findings(findings, inputs.snapshot.view.me);
-            let mut services = OwnServices::of(findings, inputs.manual_starts.clone());
+            let mut services = OwnServices::of(findings, inputs.open_starts.clone());
             services.catching_up.clone_from(&inputs.site.catching_up);
             self.site = (Arc::clone(&inputs.site), Arc::new(services), symptoms);
         }

@@ -238,7 +238,7 @@ impl World {
             change_waits_for: view.obstacle.as_ref().map(|_| "rome has not connected yet".into()),
             site: Arc::clone(&node.site),
             failed_checks: BTreeSet::new(),
-            manual_starts: BTreeSet::new(),
+            open_starts: BTreeSet::new(),
             host: node.host.clone(),
         };
         let assessment = node.monitor.assess(&inputs).unwrap();
@@ -714,6 +714,27 @@ fn a_ticket_between_two_sites_is_unsettled_before_it_is_a_problem() {
     world.put(&free(granted()));
     assert_eq!(running(&world), (0, Some("db is on its way to paris".into())));
     assert_eq!(world.after(1), [""; 3]);
+}
+
+#[test]
+fn a_ticket_has_its_condition_at_once() {
+    use sitegate_api::Condition::{Degraded, Down, Healthy, Unknown};
+    let changes: [(fn(&mut World), _); 5] = [
+        (|_| {}, Healthy),
+        (|it| it.dead = Some(PARIS), Unknown),
+        (|it| it.put(&free(granted())), Down),
+        (|it| it.nodes[PARIS].find(ProblemId::ServiceDisabled, Some(db())), Unknown),
+        (|it| it.dead = Some(TIEBREAK), Degraded),
+    ];
+    for (change, expected) in changes {
+        let mut world = World::new();
+        world.after(5);
+        change(&mut world);
+        world.after(4);
+        let Node { monitor, snapshot, .. } = &world.nodes[LYON];
+        let outlook = monitor.outlook().unwrap();
+        assert_eq!(outlook.condition(&outlook.facts(snapshot), &db()), Some(expected));
+    }
 }
 
 #[test]

@@ -58,9 +58,11 @@ pub struct Shared {
     failed_checks: Mutex<BTreeMap<TicketName, (String, Instant)>>,
     /// The token and the error of each ticket whose last start at this site failed.
     failed_starts: Mutex<BTreeMap<TicketName, (Token, String)>>,
-    /// The token of each manual ticket whose start is running. The protocol tracks that only for leased
-    /// tickets.
-    manual_starts: Mutex<BTreeMap<TicketName, Token>>,
+    /// The token of each start that the protocol does not track: that of a manual ticket, or one that waits for a health
+    /// check.
+    open_starts: Mutex<BTreeMap<TicketName, Token>>,
+    /// How long the services took to serve, until that is stored.
+    pub measured_starts: tokio::sync::watch::Sender<BTreeMap<TicketName, std::time::Duration>>,
     /// Runs `before-acquire` checks for dry runs. Set by a site as it starts.
     pub trial_checks: OnceLock<mpsc::Sender<TrialCheck>>,
     /// Lets replicas catch up before a move. Set by a site as it starts.
@@ -128,7 +130,8 @@ impl Shared {
             boot,
             failed_checks: Mutex::default(),
             failed_starts: Mutex::default(),
-            manual_starts: Mutex::default(),
+            open_starts: Mutex::default(),
+            measured_starts: tokio::sync::watch::Sender::default(),
             trial_checks: OnceLock::new(),
             catch_ups: OnceLock::new(),
             outlook: OnceLock::new(),
@@ -181,34 +184,46 @@ impl Shared {
 
     /// Records an order to the fence daemon. Call it before the command that caused the order is answered.
     pub fn ordered(&self, order: &Order) {
+        let has_check = |ticket| {
+            let configuration = self.configuration.get();
+            configuration.local.tickets.get(ticket).is_some_and(|it| it.service_check().is_some())
+        };
         if let Order::Start(ticket, token) = order
-            && self.settings.get().is_manual(ticket)
-            && let Ok(mut starts) = self.manual_starts.lock()
+            && (self.settings.get().is_manual(ticket) || has_check(ticket))
         {
-            starts.insert(ticket.clone(), *token);
+            self.set_open_start(ticket, Some(*token));
         }
     }
 
-    /// The token under which the start of the manual `ticket` is running at this site.
+    /// Shows `ticket` as starting under a token, or no longer.
+    pub fn set_open_start(&self, ticket: &TicketName, token: Option<Token>) {
+        let Ok(mut starts) = self.open_starts.lock() else { return };
+        match token {
+            Some(token) => starts.insert(ticket.clone(), token),
+            None => starts.remove(ticket),
+        };
+    }
+
+    /// The token under which `ticket` is starting at this site, if the protocol does not track that start.
     #[must_use]
-    pub fn manual_start(&self, ticket: &TicketName) -> Option<Token> {
-        self.manual_starts.lock().ok()?.get(ticket).copied()
+    pub fn open_start(&self, ticket: &TicketName) -> Option<Token> {
+        self.open_starts.lock().ok()?.get(ticket).copied()
     }
 
-    /// The manual tickets whose start is running at this site.
-    pub(crate) fn manual_starts(&self) -> BTreeSet<TicketName> {
-        self.manual_starts.lock().map(|starts| starts.keys().cloned().collect()).unwrap_or_default()
+    /// The tickets that have an [open start](Self::open_start).
+    pub(crate) fn open_starts(&self) -> BTreeSet<TicketName> {
+        self.open_starts.lock().map(|starts| starts.keys().cloned().collect()).unwrap_or_default()
     }
 
-    /// Records the result of the `start` hook of `ticket`; `failed` is its error.
+    /// Records the result of the `start` hook of `ticket`, or of the wait for its check; `failed` is the error.
     pub fn started(&self, ticket: &TicketName, token: Token, failed: Option<&str>) {
         let Ok(mut failures) = self.failed_starts.lock() else { return };
         match failed {
             Some(why) => drop(failures.insert(ticket.clone(), (token, why.to_owned()))),
             None => drop(failures.remove(ticket)),
         }
-        if let Ok(mut starts) = self.manual_starts.lock() {
-            starts.remove(ticket);
+        if failed.is_some() {
+            self.set_open_start(ticket, None);
         }
     }
 

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::process::Command as Program;
 use std::time::Duration;
 
 use sitegate_api::postgres::{IN_SYNC, InSync, Names};
@@ -19,8 +18,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::steps::local;
 use crate::changes::message::{FirstGrant, Product, Request, data};
-use crate::changes::programs::output;
-use crate::workload::CURL;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
@@ -28,9 +25,8 @@ use sitegate_terminal::failure::Failure;
 const VOTE_WITHIN: Duration = Duration::from_secs(15);
 /// More than the `within` of the usual start hooks and stop hooks of a group.
 const HOOKS_WITHIN: Duration = Duration::from_mins(25);
-/// How long the services must keep running, and how long an HTTP check may fail after their start.
+/// How long the services must keep running.
 const STABLE_FOR: Duration = Duration::from_secs(3);
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 const POLL_EVERY: Duration = Duration::from_millis(100);
 /// How many names fit into a query.
 const NAMES_AT_ONCE: usize = 50;
@@ -190,14 +186,7 @@ impl Tickets {
         // A follower's grant would keep waiting for a leader that has failed.
         retry(VOTE_WITHIN, async || self.give(grant.clone(), None).await).await?;
         let late = |_| Failure::timed_out(HOOKS_WITHIN, "the services have not started");
-        timeout(HOOKS_WITHIN, self.await_starts()).await.map_err(late)??;
-        let own = self.local.tickets.iter().filter(|(name, _)| self.names.contains(name.as_str()));
-        for words in
-            own.flat_map(|(_, it)| &it.checks).map(|it| &it.hook.command).filter(|words| words[0] == CURL)
-        {
-            pass_http_check(&words[1..]).await?;
-        }
-        Ok(())
+        timeout(HOOKS_WITHIN, self.await_starts()).await.map_err(late)?
     }
 
     async fn await_starts(&self) -> Result<(), Failure> {
@@ -298,14 +287,6 @@ fn refused(text: impl Into<String>) -> Failure {
     Failure::new(Exit::Refused, text)
 }
 
-/// Runs curl with the check's `arguments` until it succeeds. The first answer after a start may be slow.
-async fn pass_http_check(arguments: &[String]) -> Result<(), Failure> {
-    let limit = ANSWER_WITHIN.as_secs().to_string();
-    let fetch = || output(Program::new(CURL).args(arguments).args(["--max-time", &limit]));
-    let passes = async || fetch().map(drop).map_err(|error| Failure::machine("pass the HTTP check", &error));
-    retry(ANSWER_WITHIN, passes).await
-}
-
 /// Repeats `work` until it succeeds, or the time is over.
 pub(super) async fn retry<T>(
     within: Duration,
@@ -317,33 +298,5 @@ pub(super) async fn retry<T>(
             Err(_) if Instant::now() < until => sleep(2 * POLL_EVERY).await,
             result => return result,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::io::{BufRead, BufReader, Write};
-    use std::net::TcpListener;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn one_answer_that_is_too_slow_for_the_check_fails_no_adoption() {
-        if output(Program::new(CURL).arg("--version")).is_err() {
-            return eprintln!("skipped: curl is not installed");
-        }
-        let server = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}/", server.local_addr().unwrap());
-        let serving = std::thread::spawn(move || {
-            for (status, delay_ms) in [(503, 0), (200, 300)] {
-                let (mut stream, _) = server.accept().unwrap();
-                BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
-                std::thread::sleep(Duration::from_millis(delay_ms));
-                write!(stream, "HTTP/1.0 {status} \r\n\r\n").unwrap();
-            }
-        });
-        let arguments = ["-qfsS", "--noproxy", "*", "--max-time", "0.1", &url].map(str::to_owned);
-        pass_http_check(&arguments).await.unwrap();
-        serving.join().unwrap();
     }
 }

@@ -54,7 +54,7 @@ pub(crate) fn dependencies(TicketOptions { with, is_critical, after, .. }: &Tick
 /// The key `check` that `--http-check` writes.
 pub(crate) fn http_check(url: &str) -> String {
     format!(
-        "# The check fails on a status of 400 or more, or without an answer. Raise `failures` for a service that starts slowly.\n\
+        "# The check fails on a status of 400 or more, or without an answer. After a start, it may fail for that start's `within`.\n\
              check = {{ command = [\"{CURL}\", \"-qfsSg\", \"--noproxy\", \"*\", \"-o\", \"/dev/null\", {}], \
              user = \"nobody\", every = \"10s\", within = \"5s\", failures = 3 }}\n",
         quoted(url)

@@ -23,6 +23,9 @@ pub(super) async fn preview(
     site: MemberId,
     commands: &[(TicketName, Command)],
 ) -> Vec<Progress> {
+    if asked.command == Kind::Standby {
+        return vec![Progress::done("dry run: nothing was changed".to_owned())];
+    }
     // The site runs its checks below.
     let mut facts = outlook
         .facts(&observed.snapshot)
