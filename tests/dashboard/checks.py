@@ -25,8 +25,25 @@ def run(programs: Path, pictures: Path | None) -> None:
         scene.grant("db", "paris")
         scene.grant("web", "paris")
         scene.page.goto(scene.start_dashboard())
-        steps = [healthy, pages_and_search, pause_and_standby, warning_comes_first, move, markup_stays_text, service_dies, service_in_doubt, service_returns, start_fails, holder_dies,
-                 failover_ends, runbook, quorum_lost, no_member_answers, expired_url, dashboard_stops]
+        steps = [
+            healthy,
+            pages_and_search,
+            pause_and_standby,
+            warning_comes_first,
+            move,
+            markup_stays_text,
+            service_dies,
+            service_in_doubt,
+            service_returns,
+            start_fails,
+            holder_dies,
+            failover_ends,
+            runbook,
+            quorum_lost,
+            no_member_answers,
+            expired_url,
+            dashboard_stops,
+        ]
         for step in steps:
             began = time.monotonic()
             step(scene)
@@ -102,8 +119,12 @@ def pages_and_search(scene: Stage) -> None:
 
 def pause_and_standby(scene: Stage) -> None:
     page = scene.page
-    for button, title in [("Pause db", "Pause db?"), ("Resume db", "Resume db?"),
-                          ("Standby lyon", "Put lyon on standby?"), ("Set online lyon", "Set lyon online?")]:
+    for button, title in [
+        ("Pause db", "Pause db?"),
+        ("Resume db", "Resume db?"),
+        ("Standby lyon", "Put lyon on standby?"),
+        ("Set online lyon", "Set lyon online?"),
+    ]:
         open_dialog(page, button)
         confirm(page, title, "maintenance")
         page.keyboard.press("Escape")

@@ -84,7 +84,7 @@ def set_up(lab: AnsibleLab) -> None:
     for host in lab.hosts.values():
         for unit, name in (("mydb", "db"), ("web", "web")):
             environment = f"EnvironmentFile=/run/sitegate/tickets/{name}.env"
-            stop = "ExecStop=/bin/true\n" * (unit == "web")
+            stop = "ExecStop=/bin/date\n" * (unit == "web")
             host.put(f"/etc/systemd/system/{unit}.service", f"[Service]\n{environment}\nExecStart={WRITER}\n{stop}")
     lab.members = {"paris": {}, "lyon": {}, "tiebreak": ARBITRATOR}
     lab.variables = {**VARIABLES, "sitegate_fence_within": "4s", "sitegate_tickets": {"db": {"unit": "mydb.service", "site": "paris"}}}

@@ -150,5 +150,14 @@ def node_added_and_removed(lab: Sites) -> None:
 
 SCENARIOS: dict[str, Callable[[Sites], None]] = {
     scenario.__name__.replace("_", "-"): scenario
-    for scenario in (node_standby, rolling_update, maintenance_mode, other_maintenance, stopped_on_purpose, refresh, pushed_cib, node_added_and_removed)
+    for scenario in (
+        node_standby,
+        rolling_update,
+        maintenance_mode,
+        other_maintenance,
+        stopped_on_purpose,
+        refresh,
+        pushed_cib,
+        node_added_and_removed,
+    )
 }

@@ -104,8 +104,16 @@ export function askToConfirm(kind, name, status, isLive, ticket) {
 
 /** The steps and warnings of a dry run of `command`. If it fails, the command itself will say why. @param {Command} command */
 async function notesOf(command) {
-  const lines = await Array.fromAsync(send({ ...command, dry_run: true })).catch(() => []);
-  return lines.flatMap(({ event, text }) => (event === "note" ? [text ?? ""] : event === "refused" ? [`This would be refused: ${text}`] : []));
+  const notes = [];
+  try {
+    for await (const { event, text } of send({ ...command, dry_run: true })) {
+      if (event === "note") notes.push(text ?? "");
+      if (event === "refused") notes.push(`This would be refused: ${text}`);
+    }
+  } catch {
+    return [];
+  }
+  return notes;
 }
 
 /** Why `ticket` does not run at `site` after its start; null if it does. @param {string} site @param {string} ticket */

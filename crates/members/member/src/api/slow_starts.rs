@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use sitegate_protocol::{Change, Command, Date, OnlyIf, SLOW_START};
 
-use super::Api;
+use super::state::Api;
 
 /// A quicker start is not worth a vote.
 const SLOW_FROM: Duration = Duration::from_secs(10);
