@@ -24,7 +24,7 @@ impl SiteLoop {
             }
             None if is_new || self.starting.serves_by(ticket, token).is_some() => self.serves(ticket, token),
             _ if self.starting.serves_by(ticket, token).is_none() => {
-                self.port.shared.set_open_start(ticket, None)
+                self.port.shared.set_open_start(ticket, None);
             }
             _ => {}
         }
@@ -59,7 +59,7 @@ impl SiteLoop {
     pub(super) fn health_checked(&mut self, (ticket, token, outcome): Checked) {
         match outcome {
             Outcome::Serves if self.starting.serves_by(&ticket, token).is_some() => {
-                self.serves(&ticket, token)
+                self.serves(&ticket, token);
             }
             Outcome::Fails(why, running_at_ns) if self.pump.ill(&ticket, token) => {
                 if running_at_ns.is_none() {
