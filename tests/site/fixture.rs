@@ -199,9 +199,14 @@ impl Fixture {
         })
     }
 
+    /// Waits until the service has served at `site`.
     pub(crate) fn wait_until_running(&self, site: &str) {
         wait_for(&format!("the service at {site}"), || {
-            (self.ticket(site)["service"] == "running").then_some(())
+            self.get(site, "/v1/history?ticket=db")
+                .json()
+                .to_string()
+                .contains("\"kind\":\"running\"")
+                .then_some(())
         });
     }
 

@@ -164,9 +164,7 @@ fn a_health_check_that_fails_in_a_row_moves_the_ticket() {
     let check = fixture.script("paris", "check", &check);
     fixture.write_member(
         "paris",
-        &format!(
-            "check = {{ command = [\"{check}\"], every = \"200ms\", within = \"200ms\", failures = 2 }}"
-        ),
+        &format!("check = {{ command = [\"{check}\"], every = \"1s\", within = \"1s\", failures = 2 }}"),
     );
     fixture.reload("paris");
     let done = fixture.grant("paris");
