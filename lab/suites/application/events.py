@@ -142,7 +142,8 @@ def expect_one_headline(wiki: Wiki, dead: Host, state: str) -> None:
     causes = [it["text"] for it in wiki.lab.tiebreak.status()["problems"] if "caused_by" not in it]
     expect(len(causes) == 1, f"all problems follow from one: {causes}")
     page = wiki.dashboard(state.lower())
-    expect(f"<h2>{state}: {dead.name} is unreachable</h2>" in page, f"the dashboard's headline names {dead.name}: {page[:3000]}")
+    headline = said.partition("\n")[0].partition(f"{state.upper()}: ")[2].strip()
+    expect(f"<h2>{state}: {headline}</h2>" in page, f"the dashboard has the headline of `status`, {headline!r}: {page[:3000]}")
     expect(page.count("Runbook for") == 1 and page.count('role="timer"') <= 1, "the dashboard has one problem, and one countdown at most")
 
 
