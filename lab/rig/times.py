@@ -33,6 +33,8 @@ WATCHED = Times(0.3, 3.0, 5.0, 1.0)
 MANY = Times(1.0, 10.0, 35.0, 3.0)
 # Room in A for a level of Pacemaker's and another one (pacemaker.py).
 PACEMAKER = Times(0.5, 6.0, 10.0, 3.0)
+# The lease that the manual asks for, so that another node of the site can take the active role in time.
+PACEMAKER_SEATS = Times(0.5, 20.0, 10.0, 3.0)
 # As the README has it: how often leases are told to Pacemaker follows from it.
 PACEMAKER_MANY = Times(1.0, 60.0, 30.0, 3.0)
 COMPARE = Times(1.0, 8.0, 4.0, 3.0)

@@ -5,7 +5,8 @@ from lab.suites.pacemaker import main, stops
 
 SCENARIOS = [*main.SCENARIOS, *stops.SCENARIOS]
 # The scenarios that need another formation than the usual one, by its options.
-SPECIAL = {"--beside 1000": "many-lost,slow-beside", "--arbitrators 2": "seat-dead-alone", "--both": "seats-dead,seats-crashed"}
+SPECIAL = {"--beside 1000": "many-lost,slow-beside", "--arbitrators 2": "seat-dead-alone", "--arbitrators 1": "seat-dead,node-replaced",
+           "--both": "seats-dead,seats-crashed"}
 USUAL = [name for name in SCENARIOS if name not in ",".join(SPECIAL.values()).split(",")]
 
 SUITE = Suite(

@@ -10,10 +10,13 @@ from lab.suites.pacemaker import cib as pacemaker_cib
 from lab.suites.pacemaker import stops as pacemaker_stops
 from lab.judge import fence_times
 from lab.judge.history import read_events
+from lab.rig.times import PACEMAKER_SEATS
 from lab.suites.pacemaker.lab import PacemakerLab
 from lab.suites.pacemaker.scenarios import SCENARIOS, fits
 
 SCENARIOS |= pacemaker_cib.SCENARIOS
+# In these scenarios, another node must take the active role within the lease.
+NEW_SEAT = {"seat-dead", "node-replaced", "seat-dead-alone"}
 
 
 def failed_levels(directory):
@@ -26,6 +29,8 @@ def inside(options, ground, say):
     """One formation, and all scenarios so many times."""
     if not hasattr(options, "pacemaker"):
         return pacemaker_stops.inside(options, ground, say)
+    if not NEW_SEAT.isdisjoint(options.pacemaker.split(",")):
+        options.times = max(options.times, PACEMAKER_SEATS, key=lambda times: times.expire_s)
     lab = PacemakerLab(options, ground, options.directory, say)
 
     def work():

@@ -17,6 +17,9 @@ pub(crate) struct Known {
     pub(crate) tickets: BTreeMap<Name, Name>,
     /// Under which token resources are armed, or being fenced.
     pub(crate) open: BTreeMap<Name, Token>,
+    /// For each ticket, the last token that this node has revoked in the CIB. The CIB can lose that record: after a
+    /// split, the half with more writes wins.
+    pub(crate) revoked: BTreeMap<Name, Token>,
     /// Counts the changes of the other fields.
     pub(crate) changes: u64,
 }
@@ -48,6 +51,8 @@ pub(crate) struct Stray {
     pub(crate) change: Change,
     /// Whether the ticket was granted by hand: sitegate has revoked it, or never granted it.
     pub(crate) by_hand: bool,
+    /// Whether this node has revoked the same grant before. It keeps no deadline for it any more.
+    pub(crate) is_back: bool,
 }
 
 /// Returns the grants to revoke, and the grants that are open here, each with its lease's end in the CIB.
@@ -63,7 +68,8 @@ pub(crate) fn judge(known: &Known, states: &Tickets) -> (Vec<Stray>, Vec<(Name, 
         if known.open.get(resource) == Some(&token) && !by_hand {
             held.push((resource.clone(), change, state.expires));
         } else if !planted!(CibBelieved) {
-            strays.push(Stray { resource: resource.clone(), change, by_hand });
+            let is_back = known.revoked.get(ticket) == Some(&token);
+            strays.push(Stray { resource: resource.clone(), change, by_hand, is_back });
         }
     }
     (strays, held)
@@ -137,5 +143,16 @@ mod tests {
         ]);
         let names: Vec<_> = forgotten(&known, &states).into_iter().map(|(resource, ..)| resource).collect();
         assert_eq!(names, [name("blank"), name("gone"), name("restored")]);
+    }
+
+    #[test]
+    fn a_grant_is_back_only_under_the_token_that_this_node_has_revoked() {
+        let (states, ticket) = (crate::fixture::running().0.cib.tickets, Name::new("T").unwrap());
+        let is_back = |revoked| {
+            let tickets = [(ticket.clone(), ticket.clone())].into();
+            let revoked = [(ticket.clone(), Token(revoked))].into();
+            judge(&Known { tickets, revoked, ..Known::default() }, &states).0[0].is_back
+        };
+        assert_eq!([6, 7, 8].map(is_back), [false, true, false]);
     }
 }

@@ -74,6 +74,13 @@ impl Watch {
         self.known.send_modify(|known| known.site = site);
     }
 
+    pub(crate) fn note_revoked(&self, ticket: &Name, token: Token) {
+        self.known.send_modify(|known| {
+            known.revoked.insert(ticket.clone(), token);
+            known.changes += 1;
+        });
+    }
+
     pub(crate) fn set_token(&self, resource: &Name, token: Option<Token>) {
         self.known.send_if_modified(|known| {
             let changed = match token {
@@ -151,12 +158,12 @@ impl Watcher {
         let mut over = u64::MAX;
         strays.iter().for_each(|stray| (self.notify)(ClusterEvent::Granted(stray.resource.clone())));
         if !self.is_seat && !strays.is_empty() {
-            // While the seat is alive, it revokes stray grants itself.
+            // While the seat is alive, it revokes stray grants itself. But it may still hold one that is back.
             let cib = self.tools.cib().await?;
             let now = unix_ms() / 1000;
             let state = |stray: &Stray| &states[stray.change.ticket.as_str()];
             over = strays.iter().map(|stray| state(stray).expires).min().unwrap_or(over);
-            strays.retain(|stray| stray.by_hand || cib.is_over(state(stray), now));
+            strays.retain(|stray| stray.by_hand || stray.is_back || cib.is_over(state(stray), now));
         }
         // The changes are submitted together, so that they share one write.
         let mut writes = JoinSet::new();

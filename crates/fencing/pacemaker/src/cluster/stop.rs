@@ -107,6 +107,7 @@ impl PacemakerCluster {
                 Err(_) if self.is_deputy => return Ok(Proven { gates, policies: Vec::new() }),
                 written => written?,
             }
+            self.watch.note_revoked(ticket, tenure.token);
             loop {
                 let view = self.look(why).await;
                 gates.join(&view.cib.gates_of(ticket));
