@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from lab.rig.machine import until
-from lab.rig.times import CHAOS, COMPARE, PACEMAKER
+from lab.rig.times import CHAOS, COMPARE, PACEMAKER_SEATS
 from lab.suites.membership import cluster
 from lab.suites.membership.lab import MembershipLab, with_verify
 
@@ -114,7 +114,7 @@ UNPROVABLE = ("disturbed", "recovered")
 
 def inside(options: Any, ground: Path, say: Any) -> dict[str, Any]:
     if options.scenario == CLUSTER:
-        options.times = PACEMAKER
+        options.times = PACEMAKER_SEATS
         return cluster.inside(options, ground, say)
     name, options.scenario = options.scenario, None
     options.members, options.many, options.watched = 3, False, False

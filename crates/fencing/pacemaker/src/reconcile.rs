@@ -99,7 +99,7 @@ mod tests {
             ["held", "older", "by-hand", "again", "revoked"].map(|ticket| (name(ticket), name(ticket)));
         let open = ["held", "older", "again"].map(|resource| (name(resource), Token(7)));
         let (strays, held) =
-            judge(&Known { tickets: tickets.into(), open: open.into(), changes: 0, site: None }, &states);
+            judge(&Known { tickets: tickets.into(), open: open.into(), ..Known::default() }, &states);
         let strays: Vec<_> =
             strays.iter().map(|s| (s.change.ticket.as_str(), s.change.token.0, s.by_hand)).collect();
         assert_eq!(strays, [("again", 7, true), ("by-hand", 0, true), ("older", 6, false)]);
@@ -108,8 +108,7 @@ mod tests {
         let known = Known {
             tickets: [(name("db"), name("T"))].into(),
             open: [(name("db"), Token(7))].into(),
-            changes: 0,
-            site: None,
+            ..Known::default()
         };
         assert_eq!(
             taken(&known, &Tickets::from([("T".to_owned(), revoked.clone())])),

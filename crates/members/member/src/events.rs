@@ -27,7 +27,7 @@ pub mod time;
 mod transfer;
 
 pub use account::Account;
-pub(crate) use alarms::{Alarms, during_recovery};
+pub(crate) use alarms::{alarm, inherit, page_id};
 pub(crate) use fold::{example, fold, retell};
 pub(crate) use holders::{Change, Holders};
 pub use log::EVENTS_MAX;
@@ -50,6 +50,8 @@ pub struct Events {
     pub(crate) testing: Mutex<()>,
     /// Why deliveries fail, for the command and for the webhook.
     pub(crate) failures: std::sync::Mutex<[Option<String>; 2]>,
+    /// The id of the page about the current outage.
+    pub(crate) outage: watch::Sender<Option<String>>,
     /// Wakes the senders of notifications after a reload, or after a receiver has passed a test.
     pub(crate) retry: Notify,
 }
@@ -81,16 +83,6 @@ impl Events {
             false
         });
         events
-    }
-
-    /// Gives access to the open incidents. Changes are saved with the next event.
-    pub(crate) fn with_alarms<T: Default>(&self, access: impl FnOnce(&mut Alarms) -> T) -> T {
-        let mut result = None;
-        self.log.send_if_modified(|log| {
-            result = log.as_mut().map(|log| access(&mut log.alarms));
-            false
-        });
-        result.unwrap_or_default()
     }
 
     /// The starting point for a reader at `cursor`, or for a new one, and whether it has missed events.

@@ -36,7 +36,7 @@ impl Facts<'_> {
     }
 
     fn explains(&self, cause: &ReportedProblem, effect: &ReportedProblem) -> bool {
-        if [cause, effect].iter().any(|it| it.id.is_about_kept_data(&it.text)) {
+        if [cause, effect].iter().any(|it| it.id == Id::DataKept) {
             return false;
         }
         if self.is_same_fault(cause, effect) {

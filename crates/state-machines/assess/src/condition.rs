@@ -1,14 +1,22 @@
 //! The one judge of whether a ticket's clients are served.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
-use sitegate_api::{Condition, ServiceState};
-use sitegate_protocol::{MemberId, TicketName};
+use sitegate_api::{Condition, ProblemId, ServiceState};
+use sitegate_protocol::{MemberId, Registers, TicketName};
 
+use crate::databases::failing_writes;
 use crate::facts::Facts;
 use crate::outlook::Outlook;
 use crate::settle::{Obstacle, Outcome, Route, Start};
 use crate::snapshot::{Snapshot, Ticket};
+use crate::survey::OUTAGE_GRACE;
+use crate::symptom::{Folded, Symptom};
+
+/// How long a new holder may need to report the state of its service.
+const REPORTED_WITHIN: Duration = Duration::from_secs(3);
 
 /// Why a ticket is not healthy at this moment. Unlike a problem, it has no grace period.
 #[derive(Debug)]
@@ -16,6 +24,8 @@ pub(crate) enum Flaw {
     HolderUnreachable(MemberId),
     /// The service is not known to run. This is where the ticket will be.
     NotRunning(Outcome),
+    /// The service runs, but its agent reports this reason why writes fail.
+    WritesFail(String),
     NoFailover(Obstacle),
     /// A site is still fencing an earlier lease, as this sentence says.
     Fencing(String),
@@ -26,7 +36,7 @@ impl Flaw {
     const fn rank(&self) -> u8 {
         match self {
             Self::HolderUnreachable(_) => 0,
-            Self::NotRunning(_) => 1,
+            Self::NotRunning(_) | Self::WritesFail(_) => 1,
             Self::NoFailover(_) => 2,
             Self::Fencing(_) => 3,
         }
@@ -51,6 +61,9 @@ impl Outlook {
         if !stays || !self.runs(name, ticket) {
             return Some(Flaw::NotRunning(outcome));
         }
+        if let Some(why) = failing_writes(ticket) {
+            return Some(Flaw::WritesFail(format!("{name}: {why}")));
+        }
         let fencing = || self.prospects.members.iter().find_map(|it| it.why_fencing(name));
         facts.failover_fault(name).map(Flaw::NoFailover).or_else(|| fencing().map(Flaw::Fencing))
     }
@@ -62,17 +75,51 @@ impl Outlook {
         facts.ticket(name).filter(|it| is_judged(it))?;
         let of_one = |name| {
             let ticket = facts.ticket(name)?;
-            Some(match (self.flaw(facts, name, ticket)?, self.service(name, ticket)) {
-                // It may only be cut off from this member.
-                (Flaw::HolderUnreachable(_), _) => Condition::Unknown,
+            Some(match self.flaw(facts, name, ticket)? {
+                _ if self.is_down(name, ticket) => Condition::Down,
                 _ if self.runs(name, ticket) => Condition::Degraded,
-                (_, None) if ticket.view.ownership.held().is_some() => Condition::Unknown,
-                _ => Condition::Down,
+                _ => Condition::Unknown,
             })
         };
         let found =
             Vec::from_iter(self.prospects.settings.dependencies.with_followers(name).filter_map(of_one));
         Some(WORST_FIRST.into_iter().find(|it| found.contains(it)).unwrap_or(Condition::Healthy))
+    }
+
+    /// Whether the ticket's clients are certainly not served. A holder that is unreachable may only be cut off from this
+    /// member.
+    fn is_down(&self, name: &TicketName, ticket: &Ticket) -> bool {
+        match self.service(name, ticket) {
+            _ if ticket.view.ownership.held().is_none() || self.expired.get(name).is_some() => true,
+            _ if self.is_holder_unreachable(ticket) => false,
+            Some(ServiceState::Running) => failing_writes(ticket).is_some(),
+            state => state.is_some(),
+        }
+    }
+
+    /// One symptom for each group that is down. Each step of a start has its own grace, but clients wait for their sum.
+    #[must_use]
+    pub fn outages(&self, snapshot: &Snapshot) -> Vec<Symptom> {
+        let (facts, dependencies) = (self.facts(snapshot), &self.prospects.settings.dependencies);
+        let (mut heads, mut found) = (BTreeSet::new(), Folded::default());
+        let granted = snapshot.tickets.into_iter().filter(|(_, it)| it.is_granted() && it.view.listed);
+        for (name, ticket) in granted.filter(|(name, ticket)| self.is_down(name, ticket)) {
+            let head = dependencies.head(name);
+            if dependencies.involves(name) && !heads.insert(head) {
+                continue;
+            }
+            found.add(|| {
+                let why = self.flaw(&facts, name, ticket).map(|flaw| self.describe(flaw, name, ticket));
+                let text = format!("clients are not served: {}", why.as_deref().unwrap_or(name.as_str()));
+                let token = facts.ownership(head).token();
+                let symptom = Symptom::new(ProblemId::TicketNotRunning, text).of_ticket(head);
+                Symptom {
+                    gap: REPORTED_WITHIN,
+                    ..symptom.common(Some(format!("outage {token}"))).after(OUTAGE_GRACE)
+                }
+            });
+        }
+        found.into_symptoms().collect()
     }
 
     /// The most telling reason why a granted ticket is not healthy.
@@ -109,7 +156,7 @@ impl Outlook {
                 let why = crate::databases::why_no_failover(ticket, &obstacle, &self.prospects);
                 format!("no site could take {name} over now: {why}")
             }
-            Flaw::Fencing(text) => text,
+            Flaw::Fencing(text) | Flaw::WritesFail(text) => text,
         }
     }
 }

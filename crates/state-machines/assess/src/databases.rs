@@ -47,14 +47,13 @@ pub(crate) fn survey(
             Symptom::new(id.clone(), text).of_ticket(name).of_member(*site).common(Some(found.at.0))
         };
         if let Some(fault) = fault(attributes) {
-            // Such a primary keeps running if no standby could take over, so no other problem reports the outage.
             let is_holder = ticket.view.ownership.held().is_some_and(|it| it.site == *site);
             problems.add(|| {
-                symptom(&fault.value, fault).critical_if(is_holder && fault.value.contains(WRITES_FAIL))
+                symptom(&fault.value, fault).critical_if(is_holder && failing_writes(ticket).is_some())
             });
         }
         if let Some((what, found)) = kept(attributes) {
-            problems.add(|| symptom(&what, found).with_detail("kept"));
+            problems.add(|| Symptom { id: ProblemId::DataKept, ..symptom(&what, found) });
         }
     }
     if listed.len() < LISTED_MAX {
@@ -160,6 +159,12 @@ pub(crate) fn why_no_failover(ticket: &Ticket, obstacle: &Obstacle, prospects: &
         problem(*standby).or_else(|| is_behind().and(problem(holder).or_else(lag)))
     };
     cause().unwrap_or_else(|| prospects.describe(obstacle))
+}
+
+/// Why writes fail at the primary, if they do. Such a primary keeps running if no standby could take over.
+pub(crate) fn failing_writes(ticket: &Ticket) -> Option<&str> {
+    let fault = fault(ticket.view.attributes_at(ticket.view.ownership.held()?.site)?)?;
+    fault.value.contains(WRITES_FAIL).then_some(&fault.value)
 }
 
 /// The problem of a server, unless it is only about kept data.

@@ -48,6 +48,7 @@ pub fn report() -> PeerReport {
         refusals: Runs::default(),
         problems: Vec::new(),
         readiness: Default::default(),
+        ledger: Default::default(),
     }
 }
 

@@ -4,9 +4,10 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use sitegate_api::{MemberStatus, ProblemId, Standing, Vote};
-use sitegate_protocol::{Settings, View};
+use sitegate_protocol::View;
 use sitegate_types::words::length;
 
+use crate::prospects::Prospects;
 use crate::quorum::{Lack, Quorum, Voter};
 use crate::seen::Seen;
 use crate::survey::Survey;
@@ -28,8 +29,8 @@ pub struct Formation<'f> {
     pub me: &'f Seen<'f>,
     /// This member's state.
     pub view: &'f View,
-    /// The configuration in force.
-    pub settings: &'f Settings,
+    /// The members' roles in failovers, and the configuration in force.
+    pub prospects: &'f Prospects,
     /// The last pass over the tickets.
     pub survey: &'f Survey,
     /// The reason why a change of members is waiting.
@@ -75,6 +76,8 @@ impl Formation<'_> {
         let name = member.name();
         let since = time_of_day(since_ms);
         let symptom = match self.survey.held.get(&member.id) {
+            // It renews through the others, and the cut link is the problem.
+            Some(_) if self.prospects.member(member.id)?.is_relayed => return None,
             Some(held) => Symptom::new(
                 ProblemId::HolderUnreachable,
                 format!("{name} holds {} and has been unreachable since {since}", held.tickets),
@@ -143,7 +146,7 @@ impl Formation<'_> {
                 ..voter
             }
         });
-        let quorum = Quorum::count(self.settings.majority(), voters);
+        let quorum = Quorum::count(self.prospects.settings.majority(), voters);
         let Quorum { needed: majority, voters: all, missing } = &quorum;
         if missing.is_empty() || quorum.spare() > Some(0) {
             return None;
@@ -238,7 +241,7 @@ impl Formation<'_> {
         let mut sorted: Vec<i64> = known.clone().map(|(_, ms)| ms).collect();
         sorted.sort_unstable();
         let median = sorted.get(sorted.len() / 2).copied().unwrap_or_default();
-        let limit_ms = CLOCK_OFF_MS_MAX + self.settings.timing.rtt_max.as_millis();
+        let limit_ms = CLOCK_OFF_MS_MAX + self.prospects.settings.timing.rtt_max.as_millis();
         known.filter(move |(_, ms)| ms.abs_diff(median) > limit_ms).map(move |(member, ms)| {
             // Rounded, so that noise seldom changes the text.
             let off = length((ms.abs_diff(median) + 500) / 1000 * 1000);

@@ -25,6 +25,8 @@ pub struct Outlook {
     pub here: Arc<OwnServices>,
     /// The services at the other sites.
     pub elsewhere: BTreeMap<MemberId, ReportedServices>,
+    /// The tickets whose holder has let its lease expire, and so has fenced them.
+    pub expired: Runs<()>,
 }
 
 /// The state of this site's services.
@@ -158,6 +160,7 @@ impl Outlook {
     pub fn changes(&self, earlier: &Self, name: &TicketName, ticket: &Ticket, snapshot: &Snapshot) -> bool {
         let failover = |it: &Self| (it.is_holder_unreachable(ticket), it.facts(snapshot).failover(name));
         self.service(name, ticket) != earlier.service(name, ticket)
+            || self.expired.get(name) != earlier.expired.get(name)
             || (!Arc::ptr_eq(&self.prospects, &earlier.prospects) && failover(self) != failover(earlier))
     }
 

@@ -90,11 +90,6 @@ impl Prospects {
         self.member(member).is_some_and(|it| it.is_reachable)
     }
 
-    /// The names of the members that are not [reachable](Self::is_reachable), even if they do not count as absent yet.
-    pub fn unreachable(&self) -> impl Iterator<Item = &str> {
-        self.members.iter().filter(|it| !it.is_reachable).map(|it| it.name.as_str())
-    }
-
     /// Whether each member has either reported, or been silent for long enough to count as absent.
     #[must_use]
     pub fn knows_all_members(&self) -> bool {

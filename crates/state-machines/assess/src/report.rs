@@ -4,6 +4,8 @@ use serde::{Deserialize, Serialize};
 use sitegate_api::{Bar, ProblemId, ServiceState, Severity, Standing};
 use sitegate_protocol::{MemberId, NoReceipt, TicketName, TicketRefusal};
 
+use crate::ledger::Ledger;
+
 /// The most problems in a report.
 pub const REPORTED_MAX: usize = 32;
 /// In [`PeerReport::refusals`]: the site is fencing a lease that has ended, and answers nothing about the
@@ -45,6 +47,9 @@ pub struct PeerReport {
     /// Since version 6 of the wire, which sends it after the other fields.
     #[serde(skip)]
     pub readiness: Readiness,
+    /// The pages that the member knows of. Since version 8 of the wire, which sends them last.
+    #[serde(skip)]
+    pub ledger: Ledger,
 }
 
 /// A member's tests of itself. The default has no findings.
@@ -95,7 +100,7 @@ pub struct ReportedProblem {
     /// The problem, in one sentence.
     pub text: String,
     /// See [`Symptom::handover_after_ms`](crate::Symptom::handover_after_ms). Since version 6 of the wire,
-    /// which sends it last.
+    /// which sends it after the readiness.
     #[serde(skip)]
     pub handover_after_ms: Option<u64>,
 }
@@ -142,6 +147,7 @@ impl PeerReport {
         self.readiness.unready.0.truncate(RUNS_MAX);
         self.readiness.plan_faults.0.truncate(RUNS_MAX);
         self.readiness.resets.0.truncate(RUNS_MAX);
+        self.ledger.merge(&Ledger::default());
         let is_plain = self.words().all(is_word);
         is_plain.then_some(self)
     }

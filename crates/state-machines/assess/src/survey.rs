@@ -23,10 +23,8 @@ use crate::symptom::{Folded, Scope, Symptom, TicketSample};
 
 /// How long a granted ticket may be free without a problem. It is briefly free during every grant and move.
 const FREE_GRACE: Duration = Duration::from_secs(5);
-/// How long a ticket that depends on others may be free. A move that takes longer is no better than a failover.
-const DEPENDENT_GRACE: Duration = Duration::from_secs(30);
-/// How long a critical follower may be free. With its stop and its start, its clients have then waited for about 15 s.
-const CRITICAL_GRACE: Duration = Duration::from_secs(12);
+/// How long clients may wait for a move or a start. An outage then pages within 15 s.
+pub(crate) const OUTAGE_GRACE: Duration = Duration::from_secs(12);
 /// How long a granted ticket may be free if no site can start it. The service may have been down long before
 /// this member saw that.
 const STRANDED_GRACE: Duration = Duration::from_secs(1);
@@ -61,6 +59,8 @@ pub struct Survey {
     pub plan_faults: Runs<NoReceipt>,
     /// See [`Readiness::resets`](crate::Readiness::resets).
     pub resets: Runs<()>,
+    /// See [`Outlook::expired`](crate::Outlook::expired).
+    pub expired: Runs<()>,
     /// The pairs of PostgreSQL and of recipes.
     pub databases: Vec<Database>,
     /// Whether there are tickets, and all of them are manual.
@@ -120,6 +120,7 @@ impl Surveyor<'_> {
             self.check_safety(name, ticket, &mut found);
             if let Some(state) = ticket.handed_back() {
                 self.check_hand_back(name, ticket, state, &mut found);
+                survey.expired.push(name, None);
                 continue;
             }
             self.check_running(name, ticket, &mut survey, &mut found);
@@ -252,6 +253,8 @@ impl Surveyor<'_> {
     fn check_running(&self, name: &TicketName, ticket: &Ticket, survey: &mut Survey, found: &mut Found) {
         let tenancy = ticket.view.ownership.held().filter(|it| self.prospects.member(it.site).is_some());
         let has_expired = tenancy.is_some_and(|tenancy| self.has_expired(ticket, tenancy, survey));
+        let has_stopped = has_expired && !ticket.has_no_deadline() && !ticket.needs_confirmation();
+        survey.expired.push(name, has_stopped.then_some(()));
         let is_stopped = ticket.is_granted() && (tenancy.is_none() || has_expired);
         if let Some(cause) = ticket.auto_pause() {
             found.auto_paused.add(|| {
@@ -296,14 +299,13 @@ impl Surveyor<'_> {
                     self.facts().cure(name)
                 );
                 let needs = self.prospects.settings.dependencies.needs(name);
-                let waiting = if needs.is_critical { CRITICAL_GRACE } else { DEPENDENT_GRACE };
                 let grace = match self.facts().settle(name) {
                     _ if has_expired || ticket.is_paused() => Duration::ZERO,
                     // A stopping primary marks its standby as out of sync until the last write has arrived.
-                    Outcome::Nowhere(Obstacle::Waits(needed, _)) if self.is_held(&needed) => waiting,
+                    Outcome::Nowhere(Obstacle::Waits(needed, _)) if self.is_held(&needed) => OUTAGE_GRACE,
                     Outcome::Nowhere(_) => STRANDED_GRACE,
                     // The ticket waits for other tickets to stop and start, and those raise their own problems.
-                    _ if !needs.is_empty() => waiting,
+                    _ if !needs.is_empty() => OUTAGE_GRACE,
                     _ => FREE_GRACE,
                 };
                 of_lease(ProblemId::TicketNotRunning, text, name, ticket).after(grace)

@@ -10,7 +10,7 @@ use sitegate_protocol::{MemberId, TicketName};
 use sitegate_types::words::{NAMED_MAX, few};
 
 /// How many symptoms of one kind get an entry each. The rest share one.
-const LISTED_MAX: usize = 5;
+pub(crate) const LISTED_MAX: usize = 5;
 
 /// Something that is wrong now.
 #[derive(Clone, Debug)]
@@ -33,6 +33,8 @@ pub struct Symptom {
     pub grace: Duration,
     /// How long the problem outlasts the symptom, so that one that comes and goes is a single problem.
     pub linger: Duration,
+    /// A symptom that is missing for less than this keeps the part of its grace that has passed.
+    pub gap: Duration,
     /// The Unix time in ms at which it began, if that is known better than by its first sighting.
     pub since_ms: Option<u64>,
     /// For a service that is down: after how many milliseconds its site gives the ticket up.
@@ -88,6 +90,7 @@ impl Symptom {
             text,
             grace: Duration::ZERO,
             linger: Duration::ZERO,
+            gap: Duration::ZERO,
             since_ms: None,
             handover_after_ms: None,
             scope: Scope::Reported,

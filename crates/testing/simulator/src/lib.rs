@@ -34,6 +34,7 @@ pub mod mutants;
 mod network;
 #[doc(hidden)]
 pub mod node;
+mod pages;
 #[doc(hidden)]
 pub mod plan;
 mod planned_stops;

@@ -206,6 +206,7 @@ impl World {
             self.exhaust_takeovers();
         }
         self.fail_a_stop();
+        self.test_pages();
         self.revoke_all();
     }
 

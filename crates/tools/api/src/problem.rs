@@ -184,6 +184,8 @@ open_enum! {
         ServiceDisabled = "service-disabled",
         /// A site's cluster has nodes or timeouts that its fence plan was not written for.
         PlanOutdated = "plan-outdated",
+        /// A former primary has kept data that the new one may lack.
+        DataKept = "data-kept",
     }
 }
 
@@ -198,12 +200,6 @@ impl ProblemId {
     #[must_use]
     pub const fn is_degradation(&self) -> bool {
         matches!(self, Self::PostgresDegraded | Self::ReplicaDegraded)
-    }
-
-    /// Whether a problem of this kind with this `text` only asks to clean up kept data. It is part of no other incident.
-    #[must_use]
-    pub fn is_about_kept_data(&self, text: &str) -> bool {
-        self.is_degradation() && text.ends_with(crate::postgres::KEPT_ADVICE)
     }
 
     /// Whether a granted ticket is not running.

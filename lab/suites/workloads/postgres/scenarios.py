@@ -43,7 +43,7 @@ def diverge(lab: PostgresLab, primary: Host, standby: Host) -> None:
 def delete_kept(lab: PostgresLab, host: Host) -> None:
     kept = lab.kept(host)
     expect(len(kept) == 1, f"{host.name} has kept one directory: {kept}")
-    lab.expect_problem("postgres-degraded", kept[0])
+    lab.expect_problem("data-kept", kept[0])
     host.run("rm", "-r", *kept)
 
 

@@ -9,6 +9,7 @@ use super::state::Api;
 
 mod events;
 mod journal;
+mod paging;
 mod record;
 mod story;
 

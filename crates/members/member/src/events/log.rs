@@ -14,7 +14,7 @@ use sitegate_host::modes::{PRIVATE_DIRECTORY, PRIVATE_FILE, ensure_directory};
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
-use super::alarms::Alarms;
+use super::alarms::SavedAlarm;
 
 /// How many events are kept. This also bounds the queue of each receiver of notifications.
 pub const EVENTS_MAX: usize = 1000;
@@ -69,13 +69,13 @@ pub(crate) struct Log {
     events: Queue,
     /// The problems whose beginning was announced, and whose end was not.
     pub(crate) open: Vec<Problem>,
-    #[serde(default, skip_serializing_if = "Alarms::is_empty")]
-    pub(crate) alarms: Alarms,
+    #[serde(default, skip_serializing)]
+    pub(crate) alarms: Vec<SavedAlarm>,
 }
 
 impl Default for Log {
     fn default() -> Self {
-        Self { origin: Cursor::new(0), events: VecDeque::new(), open: Vec::new(), alarms: Alarms::default() }
+        Self { origin: Cursor::new(0), events: VecDeque::new(), open: Vec::new(), alarms: Vec::new() }
     }
 }
 
@@ -121,8 +121,7 @@ fn read_events<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Queue, D::E
     Ok(events.into_iter().map(|(cursor, event)| (cursor, Arc::new(event))).collect())
 }
 
-/// A JSON file in `events/` of the state directory. It is never synced, so that it cannot slow down the
-/// store's commits; a file that is lost or damaged only makes readers miss events.
+/// A JSON file in `events/` of the state directory. A file that is lost or damaged only makes readers miss events.
 #[derive(Clone, Debug)]
 pub(crate) struct Saved(PathBuf);
 
@@ -141,13 +140,27 @@ impl Saved {
         spawn_blocking(load).await.ok()?
     }
 
+    /// Saves `value` without syncing it, so that it cannot slow down the store's commits.
     pub(crate) async fn save(&self, value: impl Serialize + Send + 'static) {
+        self.write(value, durable::replace_with_mode).await;
+    }
+
+    /// Saves a `value` that changes seldom, and must survive a power failure.
+    pub(crate) async fn sync(&self, value: impl Serialize + Send + 'static) {
+        self.write(value, durable::write_with_mode).await;
+    }
+
+    async fn write(
+        &self,
+        value: impl Serialize + Send + 'static,
+        write: fn(&Path, &[u8], u32) -> Result<(), DurableError>,
+    ) {
         let path = self.0.clone();
         let save = move || {
             let directory = path.parent().unwrap_or(&path);
             ensure_directory(directory, PRIVATE_DIRECTORY).map_err(DurableError::on("create", directory))?;
             let bytes = serde_json::to_vec(&value).expect("events have nothing that JSON cannot hold");
-            durable::replace_with_mode(&path, &bytes, PRIVATE_FILE)
+            write(&path, &bytes, PRIVATE_FILE)
         };
         if let Ok(Err(error)) = spawn_blocking(save).await {
             complain(&error);

@@ -8,7 +8,7 @@ use crate::journal::content::Problem as Detail;
 use crate::journal::{Content, Draft, Entry};
 
 /// Identifies an occurrence of a problem among all others.
-pub(super) fn key(problem: &Problem) -> String {
+fn key(problem: &Problem) -> String {
     let Problem { id, ticket, member, occurrence, .. } = problem;
     let ticket = ticket.as_deref().unwrap_or_default();
     let member = member.as_deref().unwrap_or_default();

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use sitegate_api::postgres::Database;
 use sitegate_api::{Bar, Problem, ProblemId, Severity, Standing};
 use sitegate_assess::{
-    Facts, Formation, Outlook, OwnServices, PeerReport, Prospects, REPORTED_MAX, Readiness, ReportedLink,
-    ReportedProblem, ReportedServices, Scope, Seen, Snapshot, Survey, Surveyor, Symptom, TicketSample,
-    digest, timestamp,
+    Facts, Formation, Ledger, Outlook, OwnServices, PeerReport, Prospects, REPORTED_MAX, Readiness,
+    ReportedLink, ReportedProblem, ReportedServices, Scope, Seen, Snapshot, Survey, Surveyor, Symptom,
+    TicketSample, digest, timestamp,
 };
 use sitegate_config::Configuration;
-use sitegate_protocol::{Date, MemberId, Now, Reviews, Settings, StandingView, TicketName};
+use sitegate_protocol::{Date, MemberId, Now, Registers, Reviews, Settings, StandingView, TicketName};
 use tokio::sync::watch;
 
 use super::disk_probe::DiskProbe;
@@ -101,6 +101,9 @@ struct Memory {
     assessed: Option<(Instant, Instant)>,
     attendance: Attendance,
     tracker: Tracker,
+    /// The groups that are down, with the snapshot position and the outlook's generation for which that holds.
+    outages: (Option<(u64, u64)>, Vec<Symptom>, Tracker),
+    ledger: Ledger,
     /// How often this process has stood still.
     stalls: u64,
     report: Option<Arc<PeerReport>>,
@@ -172,6 +175,13 @@ impl Monitor {
         self.memory().survey.databases.clone()
     }
 
+    /// Adds this member's pages to its report, and returns those of all members.
+    pub(crate) fn share(&self, own: &Ledger) -> Ledger {
+        let ledger = &mut self.memory().ledger;
+        ledger.merge(own);
+        ledger.clone()
+    }
+
     /// This member's last report.
     pub(crate) fn report(&self) -> Option<Arc<PeerReport>> {
         self.memory().report.clone()
@@ -208,6 +218,8 @@ impl Monitor {
             inputs.members.iter().partition(|it| it.id == view.me);
         let mut members = memory.attendance.see(&others, view.standing == StandingView::Voting, now);
         let sighting = *own.first()?;
+        let reports = others.iter().filter_map(|it| it.link.report.as_ref());
+        reports.for_each(|report| memory.ledger.merge(&report.ledger));
         let report = memory.report_of_member(inputs, sighting, &members);
         let own_report = Arc::new(report.clone());
         let me = Seen {
@@ -229,7 +241,7 @@ impl Monitor {
         let elsewhere =
             reachable.filter_map(|(_, site)| Some((site.id, memory.services_at(site)?))).collect();
         self.publish(memory, Arc::clone(&prospects), elsewhere, now.at);
-        let symptoms = memory.symptoms(inputs, &members, &me, &lately);
+        let symptoms = memory.symptoms(inputs, &prospects, &members, &me, &lately);
         let mut tracked = memory.tracker.update(symptoms.into_iter(), now, view.life.nonce.0);
         tracked.sort_by_key(|(problem, _)| urgency(problem));
 
@@ -249,7 +261,9 @@ impl Monitor {
         });
         memory.report = Some(Arc::clone(&report));
         let facts = Facts::new(&prospects, inputs.snapshot);
-        let problems = merged(tracked.iter().map(|(problem, _)| problem), &members, view.me, &facts);
+        let outages = memory.outages(inputs.snapshot, &*self.outlook()?, now);
+        let problems =
+            merged(tracked.iter().map(|(problem, _)| problem), &outages, &members, view.me, &facts);
         Some(Assessment { problems, report, doubts_dns: lately.dns.is_some() })
     }
 
@@ -263,7 +277,8 @@ impl Monitor {
     ) {
         let before = self.outlook();
         let generation = before.as_ref().map_or(0, |before| before.generation);
-        let outlook = Outlook { generation, prospects, here: Arc::clone(&memory.site.1), elsewhere };
+        let (here, expired) = (Arc::clone(&memory.site.1), memory.survey.expired.clone());
+        let outlook = Outlook { generation, prospects, here, elsewhere, expired };
         if before.as_deref() != Some(&outlook) {
             memory.outlooks.extend(before.map(|before| (now, before)));
             self.outlook.send_replace(Some(Arc::new(Outlook { generation: generation + 1, ..outlook })));
@@ -352,6 +367,7 @@ impl Memory {
                 quarantined: others.iter().filter(|it| it.status.quarantined).map(|it| it.id).collect(),
                 ..before.map(|before| before.readiness.clone()).unwrap_or_default()
             },
+            ledger: self.ledger.clone(),
         }
     }
 
@@ -429,9 +445,22 @@ impl Memory {
         })
     }
 
+    /// The groups that have been down for longer than a move may take.
+    fn outages(&mut self, snapshot: &Snapshot, outlook: &Outlook, now: Moment) -> Vec<ReportedProblem> {
+        let (found_at, symptoms, tracker) = &mut self.outages;
+        let key = self.surveyed.as_ref().map(|it| (it.position, outlook.generation));
+        if std::mem::replace(found_at, key) != key {
+            *symptoms = outlook.outages(snapshot);
+        }
+        let is_judge = snapshot.view.standing == StandingView::Voting;
+        let problems = tracker.update(symptoms.iter().filter(|_| is_judge).cloned(), now, 0);
+        problems.into_iter().map(|(problem, _)| problem).collect()
+    }
+
     fn symptoms(
         &self,
         inputs: &Inputs<'_>,
+        prospects: &Prospects,
         members: &[Seen<'_>],
         me: &Seen<'_>,
         lately: &Lately,
@@ -459,7 +488,7 @@ impl Memory {
             members,
             me,
             view,
-            settings: &inputs.settings,
+            prospects,
             survey,
             change_waits_for,
             wire_newest: VERSION_NEWEST,
@@ -476,9 +505,7 @@ impl Memory {
         };
         let of_site = self.site.2.iter().filter(|it| !is_intended(it)).map(|symptom| match symptom.id {
             ProblemId::FenceDaemonDown => fence_daemon_down(me, &survey.here),
-            ProblemId::ServiceDown
-                if let (Some(ticket), Some(prospects)) = (&symptom.ticket, &self.prospects) =>
-            {
+            ProblemId::ServiceDown if let Some(ticket) = &symptom.ticket => {
                 let cure = Facts::new(prospects, inputs.snapshot).cure(ticket);
                 Symptom { text: symptom.text.clone() + &cure, ..symptom.clone() }
             }
@@ -492,9 +519,11 @@ impl Memory {
     }
 }
 
-/// This member's problems and those that the others report, the most urgent first.
+/// This member's problems and those that the others report, the most urgent first. One of the `outages` is added only if
+/// no other problem tells of it.
 fn merged<'p>(
     own: impl Iterator<Item = &'p ReportedProblem>,
+    outages: &'p [ReportedProblem],
     members: &'p [Seen<'_>],
     me: MemberId,
     facts: &Facts<'_>,
@@ -502,6 +531,13 @@ fn merged<'p>(
     let reports =
         members.iter().filter(|member| member.id != me).filter_map(|member| member.report.as_deref());
     let mut all: Vec<&ReportedProblem> = own.chain(reports.flat_map(|report| &report.problems)).collect();
+    let head =
+        |it: &'p ReportedProblem| Some(facts.settings().dependencies.head(it.ticket.as_ref()?).clone());
+    let tells = |it: &&&ReportedProblem| {
+        it.severity == Severity::Critical && (it.id.is_outage() || it.id.is_degradation())
+    };
+    let told: Vec<_> = all.iter().filter(tells).map(|it| head(it)).collect();
+    all.extend(outages.iter().filter(|it| !told.contains(&head(it)) && !told.contains(&None)));
     all.sort_by_key(|problem| {
         (urgency(problem), problem.ticket.is_none(), &problem.ticket, problem.member, &problem.text)
     });

@@ -471,7 +471,8 @@ fn a_cut_between_two_members_shows_on_the_third() {
             [PARIS, LYON, TIEBREAK].map(|node| world.problem(node, &ProblemId::LinkDown).occurrence);
         assert_eq!(occurrences[1..], occurrences[..2]);
         assert!(world.forecast(LYON).obstacle.unwrap().starts_with("paris still reaches a quorum"));
-        assert!(!world.after(200)[LYON].contains("ticket-not-running"));
+        world.after(200);
+        assert!(world.nodes[LYON].problems.iter().all(|it| it.severity == Severity::Warning));
     }
 }
 
@@ -633,7 +634,6 @@ fn a_lease_whose_service_is_stopped_does_not_count_as_running() {
     for (state, stalled, lease, why) in [
         (LocalState::Stopped, false, 105, "is still giving it up"),
         (LocalState::Stopping, false, 105, "is still giving it up"),
-        (LocalState::Arming, false, 105, "has not started it"),
         (LocalState::Held, true, 0, "waits to start it"),
     ] {
         let mut world = World::new();
@@ -643,6 +643,11 @@ fn a_lease_whose_service_is_stopped_does_not_count_as_running() {
         let problem = world.problem(TIEBREAK, &ProblemId::TicketNotRunning);
         assert!(problem.text.contains(why) && problem.member.as_deref() == Some("paris"), "{problem:?}");
     }
+    let mut world = World::new();
+    world.nodes[PARIS].change_local(|local| local.state = LocalState::Arming);
+    assert_eq!(world.after(14), ["ticket-not-running"; 3]);
+    world.after(100);
+    assert!(world.problem(TIEBREAK, &ProblemId::TicketNotRunning).text.contains("has not started it"));
 }
 
 #[test]
@@ -850,9 +855,9 @@ fn the_dry_run_of_a_manual_move_names_a_cut_between_the_sites() {
 
 #[test]
 fn a_follower_is_no_problem_while_its_leader_hands_over() {
-    for (is_critical, grace_s) in [(false, 30), (true, 12)] {
+    for is_critical in [false, true] {
         let mut world = handing_over(&Needs { with: Some(db()), is_critical, ..Needs::default() });
-        assert!(!world.after(grace_s - 2)[TIEBREAK].contains("ticket-not-running"));
+        assert!(!world.after(10)[TIEBREAK].contains("ticket-not-running"));
         assert!(world.after(4)[TIEBREAK].contains("ticket-not-running"));
     }
 }
@@ -953,13 +958,38 @@ fn an_earlier_problem_or_a_lost_arbitrator_explains_no_degraded_replica() {
 }
 
 #[test]
-fn a_member_is_unreachable_before_its_absence_is_a_problem() {
+fn the_steps_of_a_slow_hand_over_add_up_to_an_outage() {
     let mut world = World::new();
-    world.dead = Some(TIEBREAK);
-    for (seconds, unreachable, is_problem) in [(3, "", false), (1, "tiebreak", false), (2, "tiebreak", true)]
-    {
-        assert_eq!(world.after(seconds)[LYON].contains("member-unreachable"), is_problem);
-        let outlook = world.nodes[LYON].monitor.outlook().unwrap();
-        assert_eq!(String::from_iter(outlook.prospects.unreachable()), unreachable);
-    }
+    world.put(&free(granted()));
+    assert_eq!(world.after(4), [""; 3]);
+    world.put(&held(Tenancy { token: Token(513), ..example::tenancy() }));
+    world.nodes[PARIS].change_local(|local| local.starting = true);
+    assert_eq!(world.after(7), [""; 3]);
+    assert_eq!(world.after(3), ["ticket-not-running"; 3]);
+    let text = world.problem(LYON, &ProblemId::TicketNotRunning).text;
+    assert_eq!(text, "clients are not served: db is starting at paris");
+    world.nodes[PARIS].change_local(|local| local.starting = false);
+    assert_eq!(world.after(1), [""; 3]);
+}
+
+#[test]
+fn a_dead_holder_leaves_its_ticket_down_once_the_lease_has_expired() {
+    let mut world = World::new();
+    world.dead = Some(PARIS);
+    world.after(200);
+    let Node { monitor, snapshot, .. } = &world.nodes[LYON];
+    assert_eq!(monitor.outlook().unwrap().unhealthy_groups(snapshot)[&db()], sitegate_api::Condition::Down);
+}
+
+#[test]
+fn the_forecast_includes_the_last_slow_start() {
+    let mut world = World::new();
+    let usual_ms = world.forecast(LYON).within_ms.unwrap();
+    let slow = Attribute { value: "45".into(), at: Date(BEGAN_MS) };
+    let attributes =
+        Attributes { of: [(sitegate_protocol::SLOW_START.into(), slow)].into(), ..Attributes::default() };
+    world
+        .put(&TicketView { attributes: vec![(id(PARIS), Arc::new(attributes))], ..held(example::tenancy()) });
+    world.after(1);
+    assert_eq!(world.forecast(LYON).within_ms, Some(usual_ms + 45_000));
 }

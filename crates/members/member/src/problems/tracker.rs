@@ -65,7 +65,8 @@ impl Tracker {
             self.tracked.insert(key, tracked);
         }
         let lingers = |it: &Tracked| it.occurrence.is_some() && now.at - it.last_seen < it.symptom.linger;
-        self.tracked.extend(before.into_iter().filter(|(_, tracked)| lingers(tracked)));
+        let (lingering, missing): (Vec<_>, Vec<_>) = before.into_iter().partition(|(_, it)| lingers(it));
+        self.tracked.extend(lingering);
 
         for ((id, ticket, member, detail), tracked) in &mut self.tracked {
             if tracked.occurrence.is_none() && now.at - tracked.first_seen >= tracked.symptom.grace {
@@ -79,7 +80,9 @@ impl Tracker {
                 tracked.occurrence = Some(digest(format_args!("{id} {ticket} {member} {detail} {facts}")));
             }
         }
-        self.tracked.values().filter_map(Tracked::problem).collect()
+        let problems = self.tracked.values().filter_map(Tracked::problem).collect();
+        self.tracked.extend(missing.into_iter().filter(|(_, it)| now.at - it.last_seen < it.symptom.gap));
+        problems
     }
 }
 

@@ -10,7 +10,7 @@ use super::message::{WireError, encode};
 /// The oldest version of the wire that this build understands.
 pub const VERSION_OLDEST: u16 = 1;
 /// The newest version of the wire that this build understands.
-pub const VERSION_NEWEST: u16 = 7;
+pub const VERSION_NEWEST: u16 = 8;
 /// The first version in which members and configuration can change. Once they have, no earlier one is spoken.
 pub const VERSION_CHANGES: u16 = 3;
 /// The first version that carries conditional writes of attributes.

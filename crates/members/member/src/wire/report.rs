@@ -21,7 +21,7 @@ const REPORT_BIT: u32 = 1 << 30;
 #[must_use]
 pub fn report_message(report: &PeerReport) -> Vec<u8> {
     let handovers: Vec<Option<u64>> = report.problems.iter().map(|it| it.handover_after_ms).collect();
-    let bytes = encode(&(report, &report.readiness, handovers));
+    let bytes = encode(&(report, &report.readiness, handovers, &report.ledger));
     let length = u32::try_from(bytes.len()).expect("every list in a report is bounded");
     [(REPORT_BIT | length).to_be_bytes().as_slice(), &bytes].concat()
 }
@@ -33,9 +33,11 @@ pub fn report_message(report: &PeerReport) -> Vec<u8> {
 pub fn decode_report(message: &[u8]) -> Result<PeerReport, WireError> {
     let (mut report, later) = postcard::take_from_bytes::<PeerReport>(message)?;
     // Before version 6, a report ends here.
-    let handovers: Vec<Option<u64>>;
-    (report.readiness, handovers) =
-        postcard::take_from_bytes(later).map(|(tail, _)| tail).unwrap_or_default();
+    let ((readiness, handovers), later): ((_, Vec<Option<u64>>), _) =
+        postcard::take_from_bytes(later).unwrap_or_default();
+    report.readiness = readiness;
+    // Before version 8, it ends here.
+    report.ledger = postcard::from_bytes(later).unwrap_or_default();
     report.problems.iter_mut().zip(handovers).for_each(|(problem, after)| problem.handover_after_ms = after);
     let mut report = report.bounded().ok_or(WireError::BadName)?;
     for problem in &mut report.problems {

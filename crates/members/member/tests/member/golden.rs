@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use sitegate_api::{Bar, ProblemId, ServiceState, Severity};
-use sitegate_assess::{Readiness, ReportedLink, ReportedProblem, Runs};
+use sitegate_assess::{Ledger, Readiness, ReportedLink, ReportedProblem, Runs};
 use sitegate_member::wire::{
     self, ECHO, Extras, Hello, HelloReply, Lane, Packet, Refused, Sender, decode, encode, encode_greeting,
     probe,
@@ -451,6 +451,7 @@ fn report_of_version_4() -> sitegate_assess::PeerReport {
             handover_after_ms: None,
         }],
         readiness: Readiness::default(),
+        ledger: Ledger::default(),
     }
 }
 
@@ -463,7 +464,7 @@ fn version_4_is_read_as_ever_and_begins_every_later_report() {
 }
 
 #[test]
-fn version_6_is_written_and_read_as_ever() {
+fn version_6_is_read_as_ever_and_version_8_adds_the_pages() {
     let mut readiness =
         Readiness { cannot_commit: true, quarantined: vec![member(3)], ..Readiness::default() };
     readiness.unready.push(&ticket("web"), Some(()));
@@ -471,12 +472,14 @@ fn version_6_is_written_and_read_as_ever() {
     readiness.resets.push(&ticket("db"), Some(()));
     let mut report = sitegate_assess::PeerReport { readiness, ..report_of_version_4() };
     report.problems[0].handover_after_ms = Some(30_000);
-    if std::env::var_os("SITEGATE_WRITE_GOLDEN").is_some() {
-        return rewrite("version-6.txt", VERSION_6, &[("report".into(), wire::report_message(&report))]);
-    }
-    let golden = &lines(VERSION_6)["report"];
-    assert_eq!(hex(golden), hex(&wire::report_message(&report)));
-    assert_eq!(wire::decode_report(&[&golden[4..], b"a later field"].concat()).unwrap(), report);
+    let golden = &lines(VERSION_6)["report"][4..];
+    assert_eq!(wire::decode_report(golden).unwrap(), report);
+
+    report.ledger =
+        serde_json::from_str(r#"[[{"number": 7, "level": "Critical", "subject": 300}, true]]"#).unwrap();
+    let golden = [golden, &[1, 7, 1, 0xac, 2, 1]].concat();
+    assert_eq!(hex(&golden), hex(&wire::report_message(&report)[4..]));
+    assert_eq!(wire::decode_report(&[&golden, &b"a later field"[..]].concat()).unwrap(), report);
 }
 
 fn bodies_of_version_5() -> Vec<(&'static str, Body)> {

@@ -16,6 +16,15 @@ impl World {
     /// The model's inputs at member `i`, with the reports of the running members. All must have been stable
     /// for a while.
     pub fn observe(&self, i: usize) -> Option<(Prospects, Snapshot)> {
+        self.with_members(i, |_, prospects, snapshot| (prospects, snapshot))
+    }
+
+    /// Calls `judge` with the members as `i` sees them, and with the result of [`Self::observe`].
+    pub(crate) fn with_members<T>(
+        &self,
+        i: usize,
+        judge: impl FnOnce(&[Seen<'_>], Prospects, Snapshot) -> T,
+    ) -> Option<T> {
         let snapshot = self.snapshot(i)?;
         let status = |j: usize| MemberStatus {
             id: self.nodes[j].id.get(),
@@ -41,7 +50,8 @@ impl World {
                 presence: None,
             }
         });
-        Some((self.prospects(i, &members.collect::<Vec<_>>())?, snapshot))
+        let members = Vec::from_iter(members);
+        Some(judge(&members, self.prospects(i, &members)?, snapshot))
     }
 
     fn prospects(&self, i: usize, members: &[Seen<'_>]) -> Option<Prospects> {
@@ -109,6 +119,8 @@ impl World {
             suspension: view.suspension.map(|_| Bar::Unheard),
             departing: view.departing,
             links: view.peers.keys().map(link).collect(),
+            holdings: survey.held.get(&view.me).map_or(0, |held| held.digest),
+            services: survey.services,
             refusals: survey.refusals,
             readiness: Readiness {
                 unready: survey.unready,

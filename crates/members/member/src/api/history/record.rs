@@ -4,19 +4,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sitegate_api::{Event, EventKind, Problem, Severity, StoryQuery};
-use sitegate_config::Notified;
+use sitegate_api::{Event, EventKind, Severity, StoryQuery};
 use sitegate_host::clock::unix_ms;
 use sitegate_host::few::ONE_BY_ONE_MAX;
 use sitegate_host::text::one_line;
-use sitegate_protocol::{Ballot, MemberId, StandingView};
+use sitegate_protocol::{Ballot, MemberId};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
+use super::paging::follow_incidents;
 use super::story::tell;
-use crate::api::state::{Api, Observed};
+use crate::api::state::Api;
 use crate::event_loop::now;
-use crate::events::{Change, Holders, Log, Saved, example, fold, problems, retell};
+use crate::events::{Change, Holders, Log, Saved, example, fold, inherit, problems, retell};
 use crate::journal::Moment;
 use crate::notify;
 use crate::problems::ASSESS_EVERY;
@@ -43,7 +43,8 @@ pub(crate) async fn record_events(api: Arc<Api>) {
     let holders = Holders::new(&first);
     drop(first);
     let saved = Saved::new(&api.shared.configuration.get().local.state_dir, "log");
-    let log: Log = saved.load().await.unwrap_or_default();
+    let mut log: Log = saved.load().await.unwrap_or_default();
+    let inherited = inherit(std::mem::take(&mut log.alarms));
     let has_open_problems = !log.open.is_empty();
     api.shared.events.open(log);
     tokio::join!(
@@ -52,6 +53,7 @@ pub(crate) async fn record_events(api: Arc<Api>) {
         notify::run(&api.shared),
         api.shared.events.keep_saved(&saved),
         follow_problems(&api, has_open_problems),
+        follow_incidents(&api, inherited),
         follow_holders(&api, holders),
     );
 }
@@ -65,11 +67,6 @@ async fn follow_problems(api: &Api, has_open_problems: bool) {
         sleep(2 * ASSESS_EVERY).await;
     }
     let shared = &api.shared;
-    // An incident may have lasted until now, while this member was down or waiting.
-    shared.events.with_alarms(|alarms| {
-        alarms.note_own_absence(&shared.names.name(shared.names.me()), unix_ms());
-        alarms.note_recovery(&[], false, unix_ms());
-    });
     let mut current = api.shared.problems.subscribe();
     loop {
         let assessed = current.borrow_and_update().clone();
@@ -79,47 +76,11 @@ async fn follow_problems(api: &Api, has_open_problems: bool) {
             shared.metrics.journal_lost.add(api.journal.write(drafts, Moment::new(now())));
             fold(events.clone(), ONE_BY_ONE_MAX).iter().for_each(log_problem);
             shared.events.publish(fold(events, SINGLE_MAX));
-            shared.events.publish(incidents(api, &assessed));
         }
-        let is_waiting = shared.events.with_alarms(|alarms| !alarms.is_empty());
-        tokio::select! {
-            changed = current.changed() => if changed.is_err() { return },
-            () = sleep(ASSESS_EVERY), if is_waiting => {}
-            // A reload may have changed `events`.
-            () = shared.events.retry.notified() => {}
+        if current.changed().await.is_err() {
+            return;
         }
     }
-}
-
-/// The beginnings and ends of incidents that are due, if this member's receivers want those.
-fn incidents(api: &Api, problems: &[Problem]) -> Vec<Event> {
-    let events = &api.shared.events;
-    if api.shared.configuration.get().local.notify.events != Notified::Incidents {
-        events.with_alarms(std::mem::take);
-        return Vec::new();
-    }
-    let snapshot = api.handle.latest();
-    let informed = snapshot.as_ref().filter(|it| it.view.standing == StandingView::Voting);
-    let is_informed = informed.is_some();
-    let do_all_run = informed.and_then(|it| api.monitor.running(it)).is_some_and(|it| it.others.count == 0);
-    let impact = snapshot.and_then(|snapshot| api.impact(&Observed { snapshot, now: now() }, problems));
-    let recovering =
-        (is_informed && !do_all_run).then(|| crate::events::during_recovery(problems, unix_ms()));
-    let problems = recovering.as_deref().unwrap_or(problems);
-    let names = &api.shared.names;
-    let outlook = api.monitor.outlook();
-    events.with_alarms(|alarms| {
-        for member in outlook.iter().flat_map(|it| it.prospects.unreachable()) {
-            alarms.note_unreachable(problems, member, unix_ms());
-        }
-        if names.all().count() > 1 {
-            alarms.note_own_restart(problems, &names.name(names.me()), unix_ms());
-        }
-        if !do_all_run {
-            alarms.note_recovery(problems, is_informed, unix_ms());
-        }
-        alarms.update(problems, impact.as_ref(), unix_ms())
-    })
 }
 
 fn log_problem(event: &Event) {
@@ -167,7 +128,7 @@ async fn follow_holders(api: &Arc<Api>, mut holders: Holders) {
         }
         let quiet = if gathered.len() > SINGLE_MAX { BURST_QUIET } else { QUIET };
         if !gathered.is_empty() && (last_at.elapsed() >= quiet || first_at.elapsed() >= GATHER_MAX) {
-            let outage = api.shared.events.with_alarms(|alarms| alarms.outage().cloned());
+            let outage = api.shared.events.outage.borrow().clone();
             let mut events = explained(api, std::mem::take(&mut gathered)).await;
             events.iter_mut().for_each(|event| event.part_of.clone_from(&outage));
             api.shared.events.publish(events);
