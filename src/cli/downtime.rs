@@ -24,25 +24,19 @@ pub(super) async fn of_move(
     let tickets = Vec::from_iter([head].into_iter().chain(followers.iter().map(String::as_str)));
     let query = StoryQuery {
         since: Some(time::format(given_ms.saturating_sub(CLOCK_OFF_MS))),
-        limit: None,
-        ..StoryQuery::last_transfer(&tickets.join(","))
+        ticket: Some(tickets.join(",")),
+        ..StoryQuery::default()
     };
     let Ok(story) = timeout(TOLD_WITHIN, client.story(&query)).await else {
         return Some(format!("the journals are slow to read; `sitegate history {head}` shows the downtime"));
     };
-    let events = story.ok()?.events;
+    let mut events = story.ok()?.events;
+    events.retain(|it| it.transfer.is_some());
     let events = &events[events.iter().rposition(|it| it.ticket.as_deref() == Some(head))?..];
     let unknown = || {
         format!("the downtime of {head} is unknown: a site is unreachable, or has not recorded every step")
     };
     (events[0].kind == EventKind::Moved).then(|| describe(events).unwrap_or_else(unknown))
-}
-
-/// How long one ticket was down in a change of holder, in ms. That includes its start, unless the new holder
-/// is older than 0.5.0.
-pub(super) fn of_ticket(event: &Event) -> Option<u64> {
-    let transfer = event.transfer.as_ref()?;
-    Some(transfer.down_ms? + transfer.steps.as_ref().and_then(|steps| steps.start_ms).unwrap_or(0))
 }
 
 /// Describes the changes of holder of a group, its head's first. `None` if a step is missing, as before 0.5.0.
@@ -72,11 +66,13 @@ fn describe(events: &[Event]) -> Option<String> {
     longest.sort_by_key(|(_, ms)| std::cmp::Reverse(*ms));
     let shown =
         longest.iter().take(STEPS_SHOWN).map(|(step, ms)| format!("{} for {step}", time::downtime(*ms)));
+    // The service may have been down before the move.
+    let longer_ms = head.incident.as_ref().filter(|it| it.at_least).and_then(|it| it.down_ms);
+    let total = time::at_least(longer_ms.unwrap_or(ended_ms - began_ms), longer_ms.is_some());
     let subject = if moved.len() > 1 { "and its followers were" } else { "was" };
     Some(format!(
-        "{} {subject} down for {}: {}",
+        "{} {subject} down for {total}: {}",
         head.ticket.as_ref()?,
-        time::downtime(ended_ms - began_ms),
         Vec::from_iter(shown).join(", ")
     ))
 }
@@ -92,13 +88,6 @@ mod tests {
         let at = time::format(60_000 + down_ms);
         serde_json::from_value(json!({ "id": "", "at": at, "kind": "moved", "text": "", "ticket": ticket, "transfer": transfer }))
             .unwrap()
-    }
-
-    #[test]
-    fn a_dry_run_recalls_the_downtime_that_the_move_has_shown() {
-        let db = moved("db", 600, &json!({ "released_ms": 500, "start_ms": 300 }));
-        assert_eq!(of_ticket(&db), Some(900));
-        assert!(describe(&[db]).unwrap().starts_with("db was down for 0.9 s"));
     }
 
     #[test]

@@ -225,12 +225,8 @@ impl<'a> Drill<'a> {
         if let Some(leader) = ticket.with {
             return Err(refusal(format!("{name} fails over only with {leader}"), "drill that ticket"));
         }
-        let (differences, problems): (Vec<_>, Vec<_>) = Overall::of(&status)
-            .problems
-            .into_iter()
-            .partition(|it| it.id == sitegate_api::ProblemId::SitesDiffer);
-        differences.iter().for_each(|it| errln!("warning: {}", one_line(&it.text)));
-        if let Some(problem) = problems.first() {
+        let problems = Overall::of(&status).problems;
+        if let Some(problem) = problems.iter().find(|it| it.id != sitegate_api::ProblemId::SitesDiffer) {
             return Err(refusal(
                 format!("the formation is not healthy: {}", problem.text),
                 "see `sitegate status`",
@@ -255,6 +251,10 @@ impl<'a> Drill<'a> {
         let drill =
             Self { args, client, holder, remote, token: ticket.token, successor, expire_ms, bound_ms };
         drill.try_move(&drill.successor).await?;
+        // A member of an older release cannot compare on request.
+        for difference in drill.client.compare(&drill.successor, &[name.as_str()]).await.unwrap_or_default() {
+            errln!("warning: {}", one_line(&difference.text));
+        }
         Ok(drill)
     }
 

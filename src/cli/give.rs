@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use sitegate_api::{Client, Command, CommandRequest, EventKind, Starts, StartsQuery, StatusQuery};
+use sitegate_api::{Client, Command, CommandRequest, Downtime, EventKind, Starts, StartsQuery, StatusQuery};
 use sitegate_host::clock::{length, unix_ms};
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
@@ -90,7 +90,7 @@ pub(super) async fn run(request: CommandRequest, args: &GiveArgs, wait: &WaitArg
     }
 }
 
-/// Waits until a site has started the services that `query` selects.
+/// Waits until a site has started the services that `query` selects, and their followers.
 ///
 /// # Errors
 /// A start fails, or takes longer than `patience`.
@@ -99,16 +99,20 @@ pub(super) async fn until_started(
     query: StartsQuery,
     patience: Duration,
 ) -> Result<(), Failure> {
-    Start { client, query, with_followers: false, moved: None }.wait(true, patience).await
+    Start { client, query, with_followers: true, moved: None }.wait(true, patience).await
 }
 
 /// Prints how long `ticket` was down if its last change of holder was a move: the best estimate for the next
 /// one.
 async fn show_last_move(client: &Client, ticket: &str) -> Result<(), Failure> {
     let last = last_transfer(client, ticket).await.filter(|event| event.kind == EventKind::Moved);
-    match last.and_then(|event| downtime::of_ticket(&event)) {
-        Some(ms) => {
-            print(&format!("For comparison, {ticket} was down for {} in its last move.\n", length(ms)))
+    match last.and_then(|event| event.transfer?.downtime) {
+        Some(Downtime { ms, at_least, .. }) => {
+            let at_least = if at_least { "at least " } else { "" };
+            print(&format!(
+                "For comparison, {ticket} was down for {at_least}{} in its last move.\n",
+                length(ms)
+            ))
         }
         None => Ok(()),
     }

@@ -35,6 +35,8 @@ def main() -> int:
     task.add_argument("--pictures", type=Path, metavar="DIRECTORY", help="also save each state in both themes, at two widths")
     task.add_argument("--screenshot", action="store_true", help="only write docs/dashboard.png")
     task.add_argument("--measure", type=int, metavar="TICKETS", help="only measure how fast the page is with so many tickets")
+    task.add_argument("--render", nargs=2, metavar=("URL", "PICTURE"), help="only print and picture a dashboard that is running")
+    task.add_argument("--install", action="store_true", help="only install Playwright")
     arguments = parser.parse_args()
     if not shutil.which("chromium"):
         parser.error("chromium is not on PATH (Debian: apt-get install chromium)")
@@ -50,7 +52,9 @@ def main() -> int:
         return 0 if measure.run(programs, arguments.measure) else 1
     if arguments.screenshot:
         screenshot.run(programs, ROOT / "docs/dashboard.png")
-    else:
+    elif arguments.render:
+        screenshot.render(*arguments.render)
+    elif not arguments.install:
         checks.run(programs, arguments.pictures)
     return 0
 

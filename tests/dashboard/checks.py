@@ -10,6 +10,18 @@ from stage import LAPTOP, PHONE, Stage, stage
 from lab.rig.text import substituted
 
 MARKUP = '<img/src=x><b id="injected">&amp;</b>'
+LONG = MARKUP + " and so on" * 50
+# The words of the header that take more than one line.
+BROKEN_WORDS = """() => {
+    const texts = document.createTreeWalker(document.querySelector('header'), NodeFilter.SHOW_TEXT), broken = [];
+    while (texts.nextNode()) for (const word of texts.currentNode.data.matchAll(/\\w+/g)) {
+        const range = new Range();
+        range.setStart(texts.currentNode, word.index);
+        range.setEnd(texts.currentNode, word.index + word[0].length);
+        if (new Set([...range.getClientRects()].map((box) => box.top)).size > 1) broken.push(word[0]);
+    }
+    return broken;
+}"""
 # With db and web, more than one page.
 SPARE = [f"x{number:02}" for number in range(20)]
 # Keeps every text that the countdown had, so that the test cannot miss it by looking too late.
@@ -27,6 +39,7 @@ def run(programs: Path, pictures: Path | None) -> None:
         scene.page.goto(scene.start_dashboard())
         steps = [
             healthy,
+            replicated_row,
             pages_and_search,
             pause_and_standby,
             warning_comes_first,
@@ -84,7 +97,7 @@ def confirm(page: Page, title: str, reason: str, result: str = "Done: ") -> None
     """A second Enter must not hide the result."""
     dialog = page.get_by_role("dialog", name=title)
     expect(dialog.get_by_label("Reason")).to_be_focused()
-    page.keyboard.type(reason)
+    page.keyboard.insert_text(reason)
     if title.startswith("Move"):
         expect(dialog.get_by_role("log")).to_contain_text("would stop and fence")
     page.keyboard.press("Enter")
@@ -105,7 +118,19 @@ def healthy(scene: Stage) -> None:
     expect(page.locator("#timeline").get_by_role("button", name="paris held db")).to_be_visible()
     page.set_viewport_size(PHONE)
     assert page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"], "the page is wider than a phone"
+    assert page.evaluate(BROKEN_WORDS) == []
     page.set_viewport_size(LAPTOP)
+
+
+def replicated_row(scene: Stage) -> None:
+    """The attributes are those that the agents of a pair write."""
+    for site, role in (("paris", "primary"), ("lyon", "standby")):
+        for name, value in (("in-sync", "yes"), ("pg-mode", "sync"), ("pg-role", role)):
+            scene.crowd.wish("attr", "set", "db", name, value, "--site", site)
+    expect(row(scene.page, "db").locator(".condition")).to_contain_text(re.compile(r"paris primary.*lyon standby \(in sync"))
+    for site in ("paris", "lyon"):
+        scene.crowd.wish("attr", "delete", "db", "pg-role", "--site", site)
+    expect(row(scene.page, "db").locator(".condition")).not_to_contain_text("primary")
 
 
 def pages_and_search(scene: Stage) -> None:
@@ -145,7 +170,7 @@ def move(scene: Stage) -> None:
     search(page, "web", ["web"])
     page.keyboard.press("Tab")
     page.keyboard.press("Enter")
-    confirm(page, "Move web?", MARKUP)
+    confirm(page, "Move web?", LONG)
     expect(row(page, "web").locator(".holder")).to_have_text("lyon")
     assert "web" in scene.crowd.held_by("lyon")
 
@@ -158,8 +183,8 @@ def markup_stays_text(scene: Stage) -> None:
     page.keyboard.press("Enter")
     sheet = page.get_by_role("dialog", name="web")
     # The reason of the move, and the attribute.
-    expect(sheet.locator("dd", has_text=MARKUP)).to_have_text([MARKUP] * 2)
-    expect(sheet.locator(".events")).to_contain_text(MARKUP)
+    expect(sheet.locator("dd", has_text=MARKUP)).to_have_text([LONG, MARKUP])
+    expect(sheet.locator(".events")).to_contain_text(LONG)
     expect(page.locator("#injected, main img, dialog img")).to_have_count(0)
 
 
@@ -226,6 +251,14 @@ def holder_dies(scene: Stage) -> None:
     scene.crowd.end(["paris"])
     expect(page.locator("#verdict")).to_contain_text("paris does not answer, so this page shows the view of")
     expect(page.locator('.members [data-key="paris"]').first).to_contain_text("Unreachable")
+    page.get_by_role("button", name="Runbook for holder-unreachable").press("Enter")
+    named = """async () => (await import(new URL('runbook.js', document.querySelector('script').src)))
+        .runbook('`sitegate attest-dead paris`', { ticket: '', member: 'lyon' })[0].textContent"""
+    assert page.evaluate(named) == "sitegate attest-dead lyon"
+    expect(row(page, "db").locator(".holder")).to_have_text("lyon")
+    expect(page.locator("#sheet-body")).to_contain_text("paris has been unreachable")
+    expect(page.locator("#sheet-body")).not_to_contain_text("has ended")
+    expect(page.locator("body")).not_to_contain_text(re.compile(r"\d UTC"))
 
 
 def failover_ends(scene: Stage) -> None:

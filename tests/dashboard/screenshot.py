@@ -1,13 +1,25 @@
-"""The README's picture: a failover, half way through."""
+"""Pictures of the dashboard."""
 
 import re
+import shutil
 from pathlib import Path
 
-from playwright.sync_api import expect
-from stage import Group, stage
+from playwright.sync_api import expect, sync_playwright
+from stage import CHROMIUM_FLAGS, Group, stage
+
+
+def render(url: str, file: str) -> None:
+    """Prints the page once it has its verdict."""
+    with sync_playwright() as playwright:
+        page = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=CHROMIUM_FLAGS).new_page()
+        page.goto(url)
+        page.locator("#verdict h2", has_text=re.compile("Healthy|Warning|Critical")).wait_for()
+        print(page.content())
+        page.screenshot(path=file, full_page=True)
 
 
 def run(programs: Path, file: Path) -> None:
+    """The README's picture: a failover, half way through."""
     with stage(programs, ["db", "files", "web"], expire_s=20, acquire_after_s=5, kind=Group) as scene:
         page = scene.page
         page.set_viewport_size({"width": 1400, "height": 1000})

@@ -31,12 +31,12 @@ STOP_DELAY_S = 2
 LASTING_S = 270
 LARGE_UPLOAD = f"{UPLOADS}/video"
 MISTAKE = "/etc/apache2/conf-enabled/mistake.conf"
-PLANNED = Figures(longest_wait_s=START_S, longest_request_s=GIVES_UP_S, longest_slow_request_s=GIVES_UP_S, messages=math.inf)
+PLANNED = Figures(longest_wait_s=START_S, longest_request_s=GIVES_UP_S, longest_slow_request_s=GIVES_UP_S, messages=2)
 # A move pages nobody.
 MOVE = PLANNED._replace(messages=0)
 # No member can know of a fault before some heartbeats or a status check have failed.
 UNPLANNED = Figures(
-    math.inf, FAILOVER_S + START_S, health_wrong_s=10, longest_request_s=math.inf, longest_slow_request_s=math.inf, messages=math.inf
+    math.inf, FAILOVER_S + START_S, health_wrong_s=10, longest_request_s=math.inf, longest_slow_request_s=math.inf, messages=2
 )
 # Files are copied asynchronously, so the last uploads may be lost: three clients make 45 in the 30 s of `max-lag`.
 # The site that has them keeps them for an operator.
@@ -210,6 +210,31 @@ def cut_briefly(wiki: Wiki, holder: Host, _: Host) -> None:
     wiki.lab.network.heal("cut")
 
 
+def cut_link(times: int, cut_s: float, wiki: Wiki, holder: Host, standby: Host) -> None:
+    """Both sites still reach the arbitrator."""
+    for _ in range(times):
+        wiki.lab.network.drop("cut", Network.one_way(holder.place, standby.place) + Network.one_way(standby.place, holder.place))
+        time.sleep(cut_s)
+        wiki.lab.network.heal("cut")
+        time.sleep(START_S + CUT_S)
+    expect(not any(it.id.startswith("critical") for it in wiki.record.messages), "a cut link is no outage")
+
+
+def isolate_holder(wiki: Wiki, holder: Host, standby: Host) -> None:
+    """The clients and the receiver of messages still reach it."""
+    others = (standby.place, wiki.lab.tiebreak.place)
+    wiki.lab.network.drop("cut", [rule for it in others for rule in Network.one_way(holder.place, it) + Network.one_way(it, holder.place)])
+    until("the failover", lambda: wiki.lab.tiebreak.ticket("db")["holder"] == standby.name, PAGED_AFTER_S)
+    wiki.expect_served(PAGED_AFTER_S)
+    wiki.lab.network.heal("cut")
+
+
+def drill(wiki: Wiki, *_: Host) -> None:
+    said = wiki.lab.do("$", "sitegate drill db --ssh --yes --stay", says="PASSED")
+    wiki.record.downtimes.append((float(said.partition(", down for ")[2].split()[0]), False))
+    wiki.say(f"  {said}")
+
+
 @contextlib.contextmanager
 def broken_web_servers(wiki: Wiki, holder: Host, *others: Host) -> Iterator[None]:
     for host in (*others, holder):
@@ -358,7 +383,7 @@ EVENTS = {
     "reboot-holder": Event(lambda wiki, holder, _: reboot(wiki, holder), PLANNED),
     "reboot-standby": Event(lambda wiki, _, standby: reboot(wiki, standby), PLANNED),
     "reboot-arbitrator": Event(lambda wiki, *_: reboot(wiki, wiki.lab.tiebreak), PLANNED),
-    "reboot-both": Event(reboot_both, PLANNED),
+    "reboot-both": Event(reboot_both, PLANNED._replace(messages=4)),
     "power-cut": Event(cut_power, CRASH),
     "power-cut-standby": Event(crash_standby, UNPLANNED._replace(longest_wait_s=START_S)),
     "read-only-holder": Event(fail_disk, CRASH),
@@ -366,21 +391,25 @@ EVENTS = {
     "full-holder": Event(partial(fill_disk, "holder"), CRASH),
     "full-standby": Event(partial(fill_disk, "standby"), UNPLANNED._replace(longest_wait_s=START_S)),
     "full-arbitrator": Event(partial(fill_disk, "arbitrator"), PLANNED),
-    "full-sites": Event(fill_both_disks, CRASH._replace(longest_wait_s=math.inf)),
+    "full-sites": Event(fill_both_disks, CRASH._replace(longest_wait_s=math.inf, messages=math.inf)),
     # The wiki is slow rather than down.
     "slow-holder": Event(strain_disk, UNPLANNED._replace(health_wrong_s=math.inf)),
     "short-cut": Event(cut_briefly, UNPLANNED._replace(longest_wait_s=CUT_S + START_S)),
+    "cut-link": Event(partial(cut_link, 1, 45), UNPLANNED._replace(longest_wait_s=START_S)),
+    "flapping-link": Event(partial(cut_link, 5, 20), UNPLANNED._replace(longest_wait_s=START_S, health_wrong_s=25, messages=4)),
+    "isolated-holder": Event(isolate_holder, CRASH),
+    "drill": Event(drill, CRASH),
     "backend-killed": Event(lambda wiki, at, _: wiki.shell(at, wiki.database.kill_backend), UNPLANNED._replace(longest_wait_s=START_S)),
     "web-server-broken": Event(break_web_server, UNPLANNED),
-    "both-web-servers-broken": Event(break_both_web_servers, UNPLANNED._replace(longest_wait_s=math.inf)),
+    "both-web-servers-broken": Event(break_both_web_servers, UNPLANNED._replace(longest_wait_s=math.inf, messages=math.inf)),
     # A reload empties PHP's cache. The next requests may then take so long that they count as an outage, although the wiki runs.
     "deploy": Event(deploy, PLANNED._replace(health_wrong_s=2)),
     "scheduled-job": Event(schedule_job, PLANNED),
     "database-update": Event(update_database, PLANNED),
     "database-reload": Event(reload_database, PLANNED),
     "failover-time": Event(change_failover_time, PLANNED),
-    "replace-standby": Event(replace_standby, PLANNED),
+    "replace-standby": Event(replace_standby, PLANNED._replace(messages=math.inf)),
     "rest": Event(rest, PLANNED, measure_rest),
     **BLACKOUTS,
-    "upgrade": Event(upgrade, PLANNED),
+    "upgrade": Event(upgrade, PLANNED._replace(messages=math.inf)),
 }

@@ -13,6 +13,8 @@ STALL_S = 3
 # Each client sends once a second, so the ends of an outage are known no better.
 MARGIN_S = 1
 SERVED_AFTER_REQUESTS = 4
+# How far a reported downtime may be from the one that clients have seen.
+DOWNTIME_OFF_S = 2
 # This user's requests take so long. One that ends during a drain does not show that new requests are served.
 SLOW_USER, SLOW_S = "Slow", 5
 
@@ -43,6 +45,8 @@ class Record:
     kept: list[str] = field(default_factory=list)
     # Without duplicates.
     messages: list[Message] = field(default_factory=list)
+    # What `history` says of the group: seconds, and whether that is only a part.
+    downtimes: list[tuple[float, bool]] = field(default_factory=list)
 
 
 class Figures(NamedTuple):
@@ -58,6 +62,7 @@ class Figures(NamedTuple):
     kept_copies: float = 0
     longest_request_s: float = 0
     longest_slow_request_s: float = 0
+    downtime_off_s: float = DOWNTIME_OFF_S
     messages: float = 0
     missed_pages: float = 0
     untrue_ends: float = 0
@@ -96,10 +101,17 @@ def measure(record: Record) -> Figures:
         kept_copies=len(record.kept),
         longest_request_s=longest(quick),
         longest_slow_request_s=longest(slow),
+        downtime_off_s=downtime_off_s(record.downtimes, max(end - begin for begin, end in waits)),
         messages=len(record.messages),
         missed_pages=missed_pages(record.messages, outages, without_target(record.health)),
         untrue_ends=untrue_ends(record.messages, outages),
     )
+
+
+def downtime_off_s(downtimes: Sequence[tuple[float, bool]], wait_s: float) -> float:
+    """Compares the longest downtime with the longest wait, which includes up to MARGIN_S between two requests."""
+    down_s, at_least = max(downtimes, default=(0, True))
+    return round(max(0, down_s - wait_s, 0 if at_least else wait_s - MARGIN_S - down_s), 1)
 
 
 def without_target(health: Sequence[Health]) -> list[Span]:

@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+import time
 from argparse import Namespace
 from collections.abc import Callable
 from dataclasses import asdict
@@ -14,12 +15,12 @@ from lab.rig.hosts import chosen
 from lab.suite import Say, Verdict
 from lab.suites.application import events, procedures, set_up, two_faults
 from lab.suites.application.judge import Figures, excesses, measure
-from lab.suites.application.wiki import Wiki
+from lab.suites.application.wiki import RENDER, Wiki
 
 EVENTS = events.EVENTS | procedures.PROCEDURES | two_faults.EVENTS
 HEADINGS = ("Failed requests", "Longest wait, s", "Lost edits", "Lost uploads", "Resets", "Operator's acts", "`health` wrong, s", "Kept")
 HEADINGS_OF_REQUESTS = ("Longest request, s", "Of 5 s")
-HEADINGS_OF_MESSAGES = ("Messages", "Missed pages", "Untrue ends")
+HEADINGS_OF_MESSAGES = ("Downtime off, s", "Messages", "Missed pages", "Untrue ends")
 
 
 def play(wiki: Wiki, name: str, kept: Path) -> Figures:
@@ -27,11 +28,13 @@ def play(wiki: Wiki, name: str, kept: Path) -> Figures:
     wiki.lab.do("$", "sitegate resume db files web")
     if prepare := EVENTS[name].prepare:
         prepare(wiki)
+    began = time.time()
     with wiki.recording() as record:
         EVENTS[name].happen(wiki, *wiki.holder_and_standby())
         wiki.restore_service()
         wiki.restore_standby()
         wiki.receiver.await_ends(record.messages)
+    record.downtimes += wiki.downtimes(time.time() - began)
     kept.write_text(json.dumps(asdict(record), default=sorted))
     for message in record.messages:
         wiki.say(f"  message from {message.sender}: {message.text}")
@@ -84,6 +87,7 @@ def run(options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Ca
         say("error: the hosts lack MediaWiki: run `lab/get_debian.sh DIRECTORY`, and pass --host-root DIRECTORY")
         return 2
     say(f"events: {', '.join(names)}, in {directory}")
+    subprocess.run([*RENDER, "--install"], check=True)
     package = options.package or packages.build(options.programs, directory / "packages")
     parts: dict[str, dict[str, Any]] = {}
     if ordinary := [name for name in names if name not in ("upgrade", "major-upgrade")]:

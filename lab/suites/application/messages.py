@@ -20,9 +20,8 @@ class Message(NamedTuple):
 
     @property
     def incident(self) -> str | None:
-        """The part of the id that all messages of an incident share."""
-        fields = self.id.split(":")
-        return ":".join(fields[2:6]) if fields[1] == "incident" else None
+        """The part of the id that a page shares with its end."""
+        return self.id.partition(":incident:")[2] or None
 
     @property
     def is_end(self) -> bool:
@@ -38,7 +37,9 @@ def unique(messages: Iterable[Message]) -> list[Message]:
 
 
 def unended(messages: Sequence[Message]) -> set[str]:
-    return {it.incident for it in messages if it.incident} - {it.incident for it in messages if it.is_end}
+    """The pages that no end has followed."""
+    last = {it.incident: it for it in messages if it.incident}
+    return {incident for incident, message in last.items() if not message.is_end}
 
 
 def is_same_cause(one: dict[str, Any], other: dict[str, Any]) -> bool:

@@ -20,6 +20,8 @@ BACKUPS = Page(ROOT / "docs/backups.md")
 # The administrator stops the wiki, and sitegate does not watch it meanwhile.
 # A group that is handed back is not watched, so the operator's own stop of it pages nobody.
 BY_HAND = UNPLANNED._replace(longest_wait_s=math.inf, health_wrong_s=math.inf, kept_copies=2, missed_pages=math.inf)
+# Sitegate does not see all of such an outage, and each step may page.
+BY_HAND = BY_HAND._replace(downtime_off_s=math.inf, messages=math.inf)
 EXTRACT = "tar -C / --skip-old-files --keep-directory-symlink -xf /srv/lab/old.tar; ldconfig"
 
 
@@ -175,6 +177,6 @@ PROCEDURES = {
     "untold-restore": Event(partial(restore, False), BY_HAND),
     "handed-back-faults": Event(outlast_faults, BY_HAND),
     "handed-back-lost": Event(lose_holder, BY_HAND),
-    "change-address": Event(change_address, PLANNED._replace(health_wrong_s=10)),
+    "change-address": Event(change_address, PLANNED._replace(health_wrong_s=10, messages=math.inf)),
     "major-upgrade": Event(upgrade_postgres, BY_HAND),
 }

@@ -61,4 +61,6 @@ def strike_twice(wiki: Wiki, holder: Host, standby: Host) -> None:
 
 # No edit is lost, each crash may cost the uploads of `max-lag`, and the wiki returns without an operator.
 LIMITS = CRASH._replace(longest_wait_s=math.inf, lost_uploads=2 * CRASH.lost_uploads, kept_copies=3, resets=2, health_wrong_s=math.inf)
+# The two outages may overlap, and each fault may page.
+LIMITS = LIMITS._replace(downtime_off_s=math.inf, messages=math.inf)
 EVENTS = {"two-faults": Event(strike_twice, LIMITS)}

@@ -7,6 +7,7 @@ import re
 import shutil
 import signal
 import subprocess
+import sys
 import threading
 import time
 from argparse import Namespace
@@ -14,7 +15,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from lab import GUEST
+from lab import GUEST, ROOT
 from lab.rig.bare_hosts import DESK
 from lab.rig.disks import Disk, cut_power
 from lab.rig.hosts import PATIENCE_S, Host, Say
@@ -29,9 +30,7 @@ PAGE = "http://127.0.0.1/mediawiki/index.php?title=Main_Page&action=raw"
 USERS = ("First", "Second", "Third")
 GIVES_UP_S = 15
 DASHBOARD = "exec sitegate dashboard --member tiebreak.example.net --cert pki/operator-admin/admin.pem >/run/dashboard"
-# The lab runs as root, for whom Chromium has no sandbox.
-BROWSER = """chromium --headless --no-sandbox --disable-gpu --disable-quic --no-first-run --disable-background-networking
-    --disable-component-update --disable-sync --window-size=1200,1000 --virtual-time-budget=1500 --dump-dom"""
+RENDER = (sys.executable, "-B", str(ROOT / "tests/dashboard"))
 # An operator steps in when the wiki has been down for so long.
 PAGED_AFTER_S = 60
 
@@ -196,11 +195,19 @@ class Wiki:
         desk, directory = self.lab.desk, self.lab.options.directory
         desk.run("systemd-run", "--collect", "--unit=dashboard", f"--working-directory={DESK}", "sh", "-c", DASHBOARD)
         until("the dashboard listens", lambda: "http" in desk.out("cat", "/run/dashboard", check=False), PATIENCE_S)
-        browser = [*BROWSER.split(), f"--user-data-dir={directory}/chromium", f"--screenshot={directory}/{name}.png"]
-        line = [*self.lab.network.enter(desk.place), *browser, desk.out("cat", "/run/dashboard")]
-        page = subprocess.check_output(line, text=True, stderr=subprocess.DEVNULL, timeout=PATIENCE_S)
+        render = [*RENDER, "--render", desk.out("cat", "/run/dashboard"), f"{directory}/{name}.png"]
+        page = subprocess.check_output([*self.lab.network.enter(desk.place), *render], text=True, timeout=PATIENCE_S)
         self.shell(desk, "systemctl stop dashboard; rm /run/dashboard")
         return page
+
+    def downtimes(self, since_s: float) -> list[tuple[float, bool]]:
+        """Those of the group, and those of tickets that have changed holders alone."""
+        lines = self.lab.tiebreak.out("sitegate", "history", "--events", "--since", f"{since_s:.0f}s").splitlines()
+        changes = [it for it in map(json.loads, lines) if it.get("transfer", {}).get("downtime") and "part_of" not in it]
+        for change in changes:
+            self.say(f"  history: {change.get('incident', change)['text']}")
+        found = [it.get("incident") or it["transfer"]["downtime"] for it in changes]
+        return [((it.get("down_ms") or it["ms"]) / 1000, it["at_least"]) for it in found]
 
     def intervene(self, prompt: str, command: str) -> None:
         """An act that the event itself does not call for."""

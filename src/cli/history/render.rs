@@ -107,15 +107,7 @@ mod tests {
         let mut event =
             Event::new(String::new(), "2027-01-15T22:01:11.500Z".into(), EventKind::FailedOver, text);
         let silent_since = Some("2027-01-15T21:59:41.000Z".into());
-        event.transfer = Some(Transfer {
-            from: None,
-            to: None,
-            token: 0,
-            cause: String::new(),
-            down_ms: None,
-            silent_since,
-            steps: None,
-        });
+        event.transfer = Some(Transfer { silent_since, ..Transfer::default() });
         let shown = |hours| line_in(&event, &TimeZone::fixed(offset(hours)), false);
         assert_eq!(
             shown(1),

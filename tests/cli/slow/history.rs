@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
+use std::time::Instant;
 
 use serde_json::Value;
 use sitegate_test_support::formation::{Formation, Setup, TICKETS};
@@ -14,6 +15,30 @@ use sitegate_test_support::wait::wait_for;
 /// Waits until the file `name` contains `text`, and returns the file.
 fn wait_for_text(formation: &Formation, name: &str, text: &str) -> String {
     wait_for(text, || fs::read_to_string(formation.path(name)).ok().filter(|found| found.contains(text)))
+}
+
+/// The downtime at the end of a line of the history.
+fn down_s(line: &str) -> f64 {
+    line.trim_end().trim_suffix(" s").rsplit(' ').next().unwrap().parse().expect(line)
+}
+
+#[test]
+fn a_paused_ticket_is_down_from_the_death_of_its_holder_and_keeps_a_long_reason() {
+    let mut formation = Formation::start_with(Setup::default());
+    let reason = "é".repeat(500);
+    formation.ok("lyon", &format!("pause db --reason {reason}"));
+    formation.kill("paris");
+    let died = Instant::now();
+    formation.wait_until("lyon", "the expiry", |it| it["tickets"][0]["condition"] == "down");
+    formation.boot("paris");
+    formation.wait_until_ready();
+    let least_s = died.elapsed().as_secs_f64();
+    formation.ok("lyon", "resume db");
+    let line = wait_for("the next lease", || {
+        formation.ok("lyon", "history db").lines().find(|it| it.contains("; down for ")).map(str::to_owned)
+    });
+    assert!(down_s(&line) >= least_s, "{least_s}: {line}");
+    assert!(formation.ok("tiebreak", "history db").contains(&format!("({reason})")));
 }
 
 #[test]
@@ -43,8 +68,7 @@ fn a_failover_is_one_line_at_the_arbitrator_and_reaches_followers_and_the_comman
     wait_for_text(&formation, "tiebreak/notified", "\"id\":\"critical:holder-unreachable:");
     let history = formation.run("tiebreak", "history db --since 1h");
     let line = history.out.lines().find(|line| line.contains(failover)).unwrap();
-    let down: f64 = line.rsplit_once("; down for ").unwrap().1.trim_end_matches(" s").parse().unwrap();
-    assert!(down >= 10.0, "a takeover waits for expire and acquire-after: {line}");
+    assert!(down_s(line) >= 10.0, "a takeover waits for expire and acquire-after: {line}");
     assert!(!history.out.contains("ballot") && history.err.contains("journal of paris"), "{history:?}");
     let all = formation.ok("tiebreak", "history db --all");
     assert!(all.contains(failover) && all.contains("[lyon] promised ballot "), "{all}");

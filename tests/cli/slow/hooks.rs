@@ -64,7 +64,15 @@ fn the_downtime_of_a_failover_counts_from_when_the_service_last_ran() {
     let formation = with_command("failover-after = \"3s\"");
     kill_service(&formation);
     let seconds: f64 = wait_for("the failover", || {
-        formation.ok("lyon", "history db").split_once("down for ")?.1.split(' ').next()?.parse().ok()
+        formation
+            .ok("lyon", "history db")
+            .split_once("down for ")?
+            .1
+            .trim_prefix("at least ")
+            .split(' ')
+            .next()?
+            .parse()
+            .ok()
     });
     assert!((3.0..100.0).contains(&seconds), "{seconds}");
 }

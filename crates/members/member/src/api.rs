@@ -90,6 +90,7 @@ impl Api {
             .route("/v1/commands", post(commands::give))
             .route(commands::CHECK_PATH, post(commands::check))
             .route(stand_down::PATH, post(stand_down::stand_down))
+            .route(commands::comparison::PATH, post(commands::comparison::compare))
             .route(catch_up::PATH, post(catch_up::catch_up))
             .route("/v1/starts", get(starts::starts))
             .route("/v1/starts/groups", get(starts::group_starts))
@@ -130,8 +131,14 @@ async fn admit(State(api): State<Arc<Api>>, request: Request, next: Next) -> Res
         }
         _ => {}
     }
-    let checks = [configuration::CHECK_PATH, commands::CHECK_PATH, stand_down::PATH, catch_up::PATH]
-        .contains(&request.uri().path())
+    let checks = [
+        configuration::CHECK_PATH,
+        commands::CHECK_PATH,
+        commands::comparison::PATH,
+        stand_down::PATH,
+        catch_up::PATH,
+    ]
+    .contains(&request.uri().path())
         && who.is_some_and(Who::is_member);
     let looks = checks || matches!(*request.method(), Method::GET | Method::HEAD);
     let Some(who) = who.filter(|who| looks || reports || who.may_command()) else {

@@ -14,6 +14,7 @@ use tokio::sync::{Mutex, Notify, watch};
 mod account;
 mod alarms;
 mod consequences;
+mod downtime;
 mod fold;
 mod holders;
 mod incident;

@@ -23,8 +23,9 @@ pub(super) type Checked = (TicketName, Token, Outcome);
 pub(super) enum Outcome {
     /// The check has passed for the first time since the start.
     Serves,
-    /// The check has failed too often, with this output. It last passed at that time on the boot clock, if ever.
-    Fails(String, Option<u64>),
+    /// The check has failed too often, with this output. If it has ever passed: when it last did, and when it first failed,
+    /// on the boot clock.
+    Fails(String, Option<(u64, u64)>),
 }
 
 /// A check that runs again and again; it ends when this is dropped, and kills what runs.
@@ -69,7 +70,7 @@ impl Checking {
             let mut ticks = interval_at(Instant::now() + every, every);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             let mut in_a_row = 0;
-            let mut running_at_ns = boot_ns();
+            let (mut running_at_ns, mut failed_at_ns) = (boot_ns(), 0);
             loop {
                 ticks.tick().await;
                 let Some(why) = run.run(&launchers).await else {
@@ -82,10 +83,13 @@ impl Checking {
                     in_a_row = 0;
                     continue;
                 }
+                if in_a_row == 0 {
+                    failed_at_ns = boot_ns();
+                }
                 in_a_row += 1;
                 warn!(ticket = %run.ticket, in_a_row, of = failures, why, "the health check failed");
                 if in_a_row == failures.get() {
-                    return report(Outcome::Fails(why, Some(running_at_ns))).await;
+                    return report(Outcome::Fails(why, Some((running_at_ns, failed_at_ns)))).await;
                 }
             }
         });

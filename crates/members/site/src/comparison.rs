@@ -12,9 +12,9 @@ use sitegate_api::{Error, ProblemId};
 use sitegate_fence_client::facts;
 use sitegate_member::event_loop::Handle;
 use sitegate_member::site::{OwnProblem, PeerClients, SitePort};
-use sitegate_member::state::shared::Shared;
+use sitegate_member::state::shared::{ComparisonRequest, Shared};
 use sitegate_protocol::{MemberId, TicketName};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
 mod differences;
@@ -24,7 +24,7 @@ mod ports;
 mod reference;
 
 use differences::Pair;
-use ledger::{Comparison, Ledger, Unmade};
+use ledger::{Comparison, Ledger, Unmade, Urgency};
 pub(super) use own::router;
 use reference::References;
 
@@ -33,11 +33,23 @@ const PAUSE: Duration = Duration::from_secs(2);
 const LIST_EVERY: Duration = Duration::from_secs(15);
 const WITHIN: Duration = Duration::from_secs(60);
 const ANSWER_WITHIN: Duration = Duration::from_secs(45);
+/// How many moves may wait for a comparison.
+const WAITING_MAX: usize = 16;
 
 /// Compares until the receiver of the problems is dropped.
 pub(super) fn start(port: &SitePort) -> watch::Receiver<Vec<OwnProblem>> {
     let (problems, receiver) = watch::channel(Vec::new());
-    tokio::spawn(run(Arc::clone(&port.shared), port.handle.clone(), port.clients.clone(), problems));
+    let (ask, requests) = mpsc::channel(WAITING_MAX);
+    port.shared.comparisons.set(ask).expect("a process attaches one site");
+    let comparer = Comparer {
+        shared: Arc::clone(&port.shared),
+        handle: port.handle.clone(),
+        clients: port.clients.clone(),
+        ledger: Ledger::default(),
+        references: References::default(),
+        list_at: Instant::now(),
+    };
+    tokio::spawn(comparer.run(requests, problems));
     receiver
 }
 
@@ -46,31 +58,60 @@ pub(super) fn unready(problems: &[OwnProblem]) -> impl Iterator<Item = TicketNam
     problems.iter().filter(|it| it.id == ProblemId::CannotAcquire).filter_map(|it| it.ticket.clone())
 }
 
-async fn run(
+struct Comparer {
     shared: Arc<Shared>,
     handle: Handle,
     clients: PeerClients,
-    problems: watch::Sender<Vec<OwnProblem>>,
-) {
-    let (mut ledger, mut references, mut list_at) =
-        (Ledger::default(), References::default(), Instant::now());
-    let holder = |ticket: &TicketName| {
-        let snapshot = handle.latest()?;
-        snapshot.holder(snapshot.tickets.get(ticket)?).filter(|site| *site != shared.names.me())
-    };
-    while !problems.is_closed() {
-        sleep(PAUSE).await;
-        let (settings, me) = (shared.settings.get(), shared.names.me());
-        if Instant::now() >= list_at
-            && let Ok(Ok(mut tickets)) =
-                timeout(WITHIN, facts::resources(&shared.configuration.get().local.fence_socket)).await
-        {
-            tickets.retain(|it| !settings.excludes(it, me));
-            references.retain(|it| tickets.contains(it));
-            ledger.track(tickets, Instant::now());
-            list_at = Instant::now() + LIST_EVERY;
+    ledger: Ledger,
+    references: References,
+    /// When the tickets that have facts are listed again.
+    list_at: Instant,
+}
+
+impl Comparer {
+    async fn run(
+        mut self,
+        mut requests: mpsc::Receiver<ComparisonRequest>,
+        problems: watch::Sender<Vec<OwnProblem>>,
+    ) {
+        let mut turn = Box::pin(sleep(PAUSE));
+        while !problems.is_closed() {
+            let request = tokio::select! {
+                request = requests.recv() => request,
+                () = &mut turn => None,
+            };
+            self.list().await;
+            let me = self.shared.names.name(self.shared.names.me());
+            if let Some((mut tickets, reply)) = request {
+                tickets.retain(|it| self.ledger.tracks(it) && holder(&self.handle, it).is_some());
+                for ticket in tickets.iter().take_while(|_| !reply.is_closed()) {
+                    self.compare(ticket, Urgency::Move).await;
+                }
+                drop(reply.send(self.ledger.differences(&me, &tickets)));
+            } else {
+                self.take_turn().await;
+                turn = Box::pin(sleep(PAUSE));
+            }
+            let current = self.ledger.problems(&me);
+            problems.send_if_modified(|shown| std::mem::replace(shown, current) != *shown);
         }
-        let site = shared.site();
+    }
+
+    async fn list(&mut self) {
+        if Instant::now() >= self.list_at
+            && let Ok(Ok(mut tickets)) =
+                timeout(WITHIN, facts::resources(&self.shared.configuration.get().local.fence_socket)).await
+        {
+            let settings = self.shared.settings.get();
+            tickets.retain(|it| !settings.excludes(it, settings.me));
+            self.references.retain(|it| tickets.contains(it));
+            self.ledger.track(tickets, Instant::now());
+            self.list_at = Instant::now() + LIST_EVERY;
+        }
+    }
+
+    async fn take_turn(&mut self) {
+        let (settings, site) = (self.shared.settings.get(), self.shared.site());
         let failing = site
             .findings
             .iter()
@@ -79,32 +120,39 @@ async fn run(
             failing.filter_map(|it| Some(settings.dependencies.head(it.ticket.as_ref()?))),
         );
         let is_failing = |ticket: &TicketName| failing.contains(settings.dependencies.head(ticket));
-        if let Some(ticket) = ledger.next(Instant::now(), |it| holder(it).is_some(), is_failing) {
-            let is_other = |site: &MemberId| {
-                *site != me && settings.is_site(*site) && !settings.excludes(&ticket, *site)
-            };
-            let former = || {
-                references
-                    .site(&ticket)
-                    .into_iter()
-                    .chain(shared.names.all().map(|(id, _)| id))
-                    .find(is_other)
-            };
-            let holder = holder(&ticket);
-            let found = match holder.or_else(former) {
-                Some(other) => {
-                    let compare =
-                        compare(&shared, &clients, &mut references, &ticket, (other, holder.is_some()));
-                    let late = |_| Err(Unmade::Failed(format!("it takes more than {WITHIN:?}")));
-                    timeout(WITHIN, compare).await.unwrap_or_else(late)
-                }
-                None => Ok(Comparison { is_complete: true, ..Comparison::default() }),
-            };
-            ledger.record(&ticket, found, (holder.is_some(), is_failing(&ticket)), Instant::now());
+        if let Some(ticket) =
+            self.ledger.next(Instant::now(), |it| holder(&self.handle, it).is_some(), is_failing)
+        {
+            self.compare(&ticket, if is_failing(&ticket) { Urgency::Failing } else { Urgency::Routine })
+                .await;
         }
-        let current = ledger.problems(&shared.names.name(me));
-        problems.send_if_modified(|shown| std::mem::replace(shown, current) != *shown);
     }
+
+    async fn compare(&mut self, ticket: &TicketName, urgency: Urgency) {
+        let Self { shared, clients, references, .. } = self;
+        let settings = shared.settings.get();
+        let is_other = |site: &MemberId| {
+            *site != settings.me && settings.is_site(*site) && !settings.excludes(ticket, *site)
+        };
+        let former =
+            || references.site(ticket).into_iter().chain(shared.names.all().map(|(id, _)| id)).find(is_other);
+        let holder = holder(&self.handle, ticket);
+        let found = match holder.or_else(former) {
+            Some(other) => {
+                let compare = compare(shared, clients, references, ticket, (other, holder.is_some()));
+                let late = |_| Err(Unmade::Failed(format!("it takes more than {WITHIN:?}")));
+                timeout(WITHIN, compare).await.unwrap_or_else(late)
+            }
+            None => Ok(Comparison { is_complete: true, ..Comparison::default() }),
+        };
+        self.ledger.record(ticket, found, (holder.is_some(), urgency), Instant::now());
+    }
+}
+
+/// The other site that holds `ticket`.
+fn holder(handle: &Handle, ticket: &TicketName) -> Option<MemberId> {
+    let snapshot = handle.latest()?;
+    snapshot.holder(snapshot.tickets.get(ticket)?).filter(|site| *site != snapshot.view.me)
 }
 
 async fn compare(

@@ -327,13 +327,11 @@ impl SiteLoop {
             SiteAction::Check(ticket, check) => self.check(ticket, check),
             SiteAction::Watch(ticket, token) => self.watch(&ticket, token),
             SiteAction::FailsOver(ticket) => {
-                let (why, running_at_ns) = self
-                    .findings
-                    .get(Kind::FailoverDue, &ticket)
-                    .map(|it| (it.why, it.running_at_ns))
-                    .unwrap_or_default();
+                let due = self.findings.get(Kind::FailoverDue, &ticket);
+                let (why, times) =
+                    due.map(|it| (it.why, (it.running_at_ns, it.failed_at_ns))).unwrap_or_default();
                 self.findings.dismiss(Kind::FailoverDue, &ticket);
-                self.note_unhealthy(&ticket, &why, running_at_ns);
+                self.note_unhealthy(&ticket, &why, times);
             }
             SiteAction::Unwatch(ticket) => {
                 self.started.end(&ticket);

@@ -14,7 +14,7 @@ mod vote;
 pub use detail::{
     Acquiring, Armed, Ballot, Changes, Command, Count, Drilled, EpochDetail, Failed, Fence, FenceLevel, Gap,
     GivingUp, Holders, Intent, Leap, Life, Mode, Nothing, Offset, Parked, ParseError, Problem, Process,
-    Receipt, RecoveryPeers, Silence, Stop, TokenDetail, Until, Wanted,
+    Receipt, RecoveryPeers, Serving, Silence, Stop, TokenDetail, Until, Wanted,
 };
 pub use formation::{Configured, ListedMember, MemberList, MemberState};
 pub use vote::{Proposal, Register, Renewal, Value as ChosenValue, Vote};
@@ -162,7 +162,7 @@ contents! {
     /// The ticket's `stop-delay` is over.
     "drained" Drained(TokenDetail),
     /// The ticket's resources have started.
-    "running" Running(TokenDetail),
+    "running" Running(Serving),
     /// The fence daemon no longer answers.
     "fence-down" FenceDown(Nothing),
     /// The fence daemon has begun to fence.

@@ -11,7 +11,7 @@ use sitegate_journal::content::{
     Acquiring, Armed, Ballot, Changes, ChosenValue, Command, Configured, Count, Drilled, EpochDetail, Failed,
     Fence, FenceLevel, Gap, GivingUp, Holders, Intent, Leap, Life, ListedMember, MemberList, MemberState,
     Mode, Nothing, Offset, Parked, Problem, Process, Proposal, Receipt, RecoveryPeers, Register, Renewal,
-    Silence, TokenDetail, Until, Vote, Wanted,
+    Serving, Silence, TokenDetail, Until, Vote, Wanted,
 };
 use sitegate_journal::{Content, Draft, Entry, Journal, Moment, Unread, read_all, read_newest, verify};
 use sitegate_protocol::{Boot, FreeReason, GiveUp, Incarnation, Now, Raw, StandbyMode, Suspension, Token};
@@ -137,7 +137,7 @@ fn all() -> Vec<Content> {
             |_| Content::Stopped(sitegate_journal::content::Stop::default()),
             Content::CheckFailed,
             Content::Flapping,
-            |_| Content::CheckFailedTooOften(Failed { why: None, running_at_ns: None }),
+            |_| Content::CheckFailedTooOften(Failed { why: None, running_at_ns: None, failed_at_ns: None }),
             Content::FenceUp,
             Content::FenceReloaded,
             Content::FenceDown,
@@ -171,9 +171,8 @@ fn all() -> Vec<Content> {
     all.push(Content::Drilled(Drilled { token: TOKEN, passed: true, recovered_ms: Some(29_400) }));
     let (command, by, reason) = ("grant".into(), "alice".into(), String::new());
     all.push(Content::CommandRefused(Command { command, by, reason, request: 7 }));
-    all.extend(
-        [Content::CaughtUp, Content::Drained, Content::Running].map(|it| it(TokenDetail { token: TOKEN })),
-    );
+    all.extend([Content::CaughtUp, Content::Drained].map(|it| it(TokenDetail { token: TOKEN })));
+    all.push(Content::Running(Serving { token: TOKEN, was_synchronous: false }));
     all
 }
 

@@ -128,6 +128,15 @@ pub fn lost_primary(ticket: &Ticket, prospects: &Prospects) -> Option<MemberId> 
     ticket.view.attributes.iter().find(was_primary).map(|(site, _)| *site)
 }
 
+impl Ticket {
+    /// Whether another site than `me` was last known as the ticket's synchronous primary.
+    #[must_use]
+    pub fn was_synchronous_elsewhere(&self, me: MemberId) -> bool {
+        let mut others = self.view.attributes.iter().filter(|(site, _)| *site != me);
+        others.any(|(_, attributes)| matches!(mode(attributes), Some(Mode::Sync | Mode::Strict)))
+    }
+}
+
 /// How long the standby at `site` would need to apply what it has received, in milliseconds.
 pub(crate) fn backlog_ms(ticket: &Ticket, site: MemberId) -> u64 {
     let reported = ticket.view.attributes_at(site).and_then(|it| value(it, names(it)?.backlog));

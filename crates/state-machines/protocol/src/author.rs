@@ -16,15 +16,22 @@ pub struct Author {
 }
 
 impl Author {
-    /// Limits how much text every member stores per ticket.
+    /// The stored length of a user's name, and of the reason for a change of the members or the configuration.
     pub const LENGTH_MAX: usize = 128;
+    /// The stored length of the reason for a ticket's command. With it, a desired state is no larger than the attributes.
+    pub const REASON_MAX: usize = 1000;
 
     /// The author of a change that no operator has asked for.
     pub const AUTOMATIC: &str = "sitegate";
 
-    /// Truncates a name or reason to the stored length.
-    pub(crate) fn shorten(text: &str) -> String {
-        text[..text.floor_char_boundary(Self::LENGTH_MAX)].into()
+    /// Cuts a text to `most` bytes, and marks the cut.
+    pub(crate) fn shorten(text: &str, most: usize) -> String {
+        const MARK: &str = "…";
+        if text.len() <= most {
+            text.into()
+        } else {
+            [&text[..text.floor_char_boundary(most - MARK.len())], MARK].concat()
+        }
     }
 
     /// The author of a value that no command has written yet.

@@ -220,6 +220,12 @@ impl Client {
         self.call(Request::post("/v1/commands/check", request).within(SLOW_REPLY_WITHIN))
     }
 
+    /// `POST /v1/site/compare`, which lets `site` compare itself with the holder of `tickets`.
+    #[doc(hidden)]
+    pub fn compare(&self, site: &str, tickets: &[&str]) -> Call<'_, Vec<crate::SiteDifference>> {
+        self.call(Request::post("/v1/site/compare", &(site, tickets)).within(SLOW_REPLY_WITHIN))
+    }
+
     /// `POST /v1/site/stand-down`, which members send each other. The reply is why the site has no receipts,
     /// if it has none.
     #[doc(hidden)]

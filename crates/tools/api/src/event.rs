@@ -43,8 +43,11 @@ pub struct Event {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Incident {
-    /// How long some ticket of the group was not running; null if not known.
+    /// How long some ticket of the group did not serve its clients; null if not known.
     pub down_ms: Option<u64>,
+    /// Whether `down_ms` is only the part that the journals show.
+    #[serde(default)]
+    pub at_least: bool,
     /// One line for the event and all that are part of it.
     pub text: String,
 }
@@ -80,7 +83,7 @@ pub struct Folded {
 }
 
 /// A change of a ticket's holder.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Transfer {
     /// The previous holder; null for a grant.
@@ -91,8 +94,11 @@ pub struct Transfer {
     pub token: u64,
     /// The cause, in a few words.
     pub cause: String,
-    /// How long the ticket was not running; null if not known.
+    /// From the end of the previous holder's service until the new holder acquired the ticket; null if not known.
     pub down_ms: Option<u64>,
+    /// How long clients were not served, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub downtime: Option<Downtime>,
     /// The previous holder's last renewal, if its lease expired. `cause` and the event's `text` give this
     /// time as `21:30:41 UTC`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -100,6 +106,18 @@ pub struct Transfer {
     /// In a story: how long the steps took, as far as the sites have recorded them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub steps: Option<Box<Steps>>,
+}
+
+/// The time from the last moment at which a ticket's clients were served to the first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Downtime {
+    /// The part before the event's time.
+    pub before_ms: u64,
+    /// The whole, with the start of the service.
+    pub ms: u64,
+    /// Whether this is only the part that the journals show.
+    pub at_least: bool,
 }
 
 /// The steps of a change of holder.

@@ -45,6 +45,16 @@ pub struct Impact {
     pub next: Option<String>,
 }
 
+/// A difference between a standby and the holder, as the standby has just found it.
+#[doc(hidden)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SiteDifference {
+    /// The text of its problem.
+    pub text: String,
+    /// Whether the service could not start at the standby.
+    pub prevents_start: bool,
+}
+
 /// `GET /v1/problems`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

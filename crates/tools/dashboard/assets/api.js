@@ -23,7 +23,8 @@
  *   is_fallback: boolean, is_host_certificate: boolean, operate: boolean}} Overview
  * @typedef {{tickets: Ticket[], more: ?string}} Page
  * @typedef {{headline: string, reasons: string[], next: {what: string, in_ms: ?number}[], status: Ticket}} Explanation
- * @typedef {{from: ?string, to: ?string, cause: string, down_ms: ?number, silent_since?: string}} Transfer
+ * @typedef {{before_ms: number, ms: number, at_least: boolean}} Downtime
+ * @typedef {{from: ?string, to: ?string, cause: string, downtime?: Downtime, silent_since?: string}} Transfer
  * @typedef {{id: string, at: string, kind: string, ticket: ?string, text: string, transfer?: Transfer, problem?: Problem,
  *   incident?: {text: string}, part_of?: string}} StoryEvent
  * @typedef {{events: StoryEvent[], missing: string[], is_truncated: boolean}} Story

@@ -31,16 +31,18 @@ function segments(ticket, events, status, knownSince, now) {
   for (const { id, at, transfer } of events) {
     if (!transfer) continue;
     const time = Math.min(now, Math.max(since, Date.parse(at)));
-    const downMs = transfer.to === null ? null : transfer.down_ms;
-    const stopped = Math.max(since, time - (downMs ?? 0));
+    const { downtime } = transfer;
+    const stopped = Math.max(since, time - (downtime?.before_ms ?? 0));
+    const served = Math.min(now, time + (downtime ? downtime.ms - downtime.before_ms : 0));
     const cause = withLocalTime(transfer.cause, transfer.silent_since);
     close(stopped);
-    if (downMs !== null) {
+    if (downtime) {
       const route = `${transfer.from ?? "no site"} → ${transfer.to}`;
-      const text = `${ticket.ticket} was down for ${duration(downMs)} until ${clock(time)}, ${route}: ${cause}`;
-      result.push({ key: `gap ${id}`, kind: "gap", from: stopped, to: time, text });
+      const length = `${downtime.at_least ? "at least " : ""}${duration(downtime.ms)}`;
+      const text = `${ticket.ticket} was down for ${length} until ${clock(served)}, ${route}: ${cause}`;
+      result.push({ key: `gap ${id}`, kind: "gap", from: stopped, to: served, text });
     }
-    [holder, since, key, why] = [transfer.to, time, id, cause];
+    [holder, since, key, why] = [transfer.to, served, id, cause];
   }
   const [tone, word] = condition(ticket, status);
   const silentMs = isStranded(ticket, status) ? (ticket.forecast?.holder_unreachable_ms ?? 0) : null;
@@ -62,7 +64,7 @@ function outages(name, events, status, now) {
     .filter(({ problem }) => problem.id === "service-down" && problem.ticket === name)
     .map(({ problem, to }) => {
       const from = Math.min(to, Date.parse(problem.started_at));
-      const text = `${name} was down at ${problem.member} for ${duration(to - from)} until ${to === now ? "now" : clock(to)}`;
+      const text = `${name} was down at ${problem.member} for at least ${duration(to - from)} until ${to === now ? "now" : clock(to)}`;
       return { key: `down ${problem.occurrence}`, kind: "gap", from, to, text };
     });
 }
@@ -75,7 +77,7 @@ export function showTimeline({ value, error }, recent, tickets, status, { now, s
   if (!value || tickets.length === 0)
     return show("timeline", empty(error ? "The timeline needs the history." : value ? "No tickets are listed." : "Loading…"));
   const transfers = tickets.map(({ ticket }) => value.events.filter((event) => event.ticket === ticket && event.transfer));
-  const first = Math.min(now, ...transfers.flat().map((event) => Date.parse(event.at) - (event.transfer?.down_ms ?? 0)));
+  const first = Math.min(now, ...transfers.flat().map((event) => Date.parse(event.at) - (event.transfer?.downtime?.before_ms ?? 0)));
   const span = spanMs || Math.min(FIT_MS.max, Math.max(FIT_MS.min, 1.03 * (now - first)));
   const start = now - span;
   const knownSince = value.is_truncated ? Date.parse(value.events[0].at) : Math.min(start, first);

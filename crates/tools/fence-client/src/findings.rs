@@ -131,6 +131,9 @@ pub struct Finding {
     /// For a failover that is due: when the service was last seen running, in nanoseconds of the boot clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running_at_ns: Option<u64>,
+    /// For a failover that is due: when the service first failed its check after that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_at_ns: Option<u64>,
     /// For a failover that is due: whether it would lose data, so that the site restarts the service first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restarts_here: bool,
@@ -151,6 +154,7 @@ impl Finding {
             token,
             failover_after_ms: None,
             running_at_ns: None,
+            failed_at_ns: None,
             restarts_here: false,
             fails_start: false,
         }

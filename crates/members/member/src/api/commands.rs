@@ -33,6 +33,7 @@ use crate::event_loop::{Handle, Request};
 use crate::reload::outdated;
 use crate::state::settings::Names;
 
+pub(super) mod comparison;
 mod conditional;
 mod first_grant;
 mod forced;
@@ -58,9 +59,7 @@ pub(super) const CHECK_PATH: &str = "/v1/commands/check";
 
 /// How long a question to a quorum may take.
 const ASK_WITHIN: Duration = Duration::from_secs(5);
-/// The longest reason, in bytes. Registers keep [`sitegate_protocol::Author::LENGTH_MAX`] of it, and the
-/// journal keeps all.
-const REASON_BYTES_MAX: usize = 1000;
+const REASON_BYTES_MAX: usize = sitegate_protocol::Author::REASON_MAX;
 /// The timeout of a command that has none.
 const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3600);
 

@@ -72,6 +72,9 @@ pub(super) struct Begin {
     /// From the beginning of the lease until its resources had started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) starting_ms: Option<u64>,
+    /// The new holder was a synchronous standby.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) was_synchronous: bool,
 }
 
 /// How a member knows that a lease began, weakest first.
@@ -120,6 +123,9 @@ pub(super) struct End {
     /// The first part of `stopping_ms`, in which the holder waited for `stop-delay`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) draining_ms: Option<u64>,
+    /// The first part of `stopping_ms`, between the last check that the service passed and the first that it failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) unchecked_ms: Option<u64>,
     /// The holder has continued a stop that began on another node or before a reboot, so `stopping_ms` is too short.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_stop_resumed: bool,
@@ -202,6 +208,7 @@ impl Lease {
             freed_at_ms: best.freed_at_ms.into_iter().chain(rest.freed_at_ms).min(),
             stopping_ms: best.stopping_ms,
             draining_ms: best.draining_ms,
+            unchecked_ms: best.unchecked_ms,
             is_stop_resumed: best.is_stop_resumed,
         };
     }

@@ -63,7 +63,7 @@ pub(super) fn mark(events: &mut [Event]) {
         consequences.into_iter().map(|(line, all)| (line, summary(&events[line], all.into_values()))),
     );
     for (line, text) in texts {
-        events[line].incident = Some(Box::new(Incident { down_ms: None, text }));
+        events[line].incident = Some(Box::new(Incident { down_ms: None, at_least: false, text }));
     }
     for (index, line) in parts {
         let id = events[line].id.clone();

@@ -100,7 +100,8 @@ impl Group {
         hasher.write(event.id.as_bytes());
         self.digest ^= hasher.finish();
         self.incidents.insert(event.part_of.clone());
-        let down_ms = |event: &Event| event.transfer.as_ref().and_then(|transfer| transfer.down_ms);
+        let down_ms =
+            |event: &Event| event.transfer.as_ref().and_then(|transfer| Some(transfer.downtime?.ms));
         if self.worst.as_ref().is_none_or(|worst| down_ms(worst) < down_ms(&event)) {
             self.worst = Some(event.clone());
         }

@@ -104,8 +104,12 @@ impl Holders {
                 previous.end.freed_at_ms =
                     (was_freed || is_planned && begin.silent.is_none()).then_some(now_ms);
                 let is_planned = begin.grant.is_some() || is_planned && previous.end.freed_at_ms.is_some();
-                let event =
-                    transfer::began(Some(&previous), &Lease::new(name.as_str(), token), &begin, site_of);
+                let event = transfer::began(
+                    (Some(&previous), None),
+                    &Lease::new(name.as_str(), token),
+                    &begin,
+                    site_of,
+                );
                 changes.push(Change { event, is_planned });
             } else if now.was_revoked {
                 let mut lease = ended(name, token, ticket, view);

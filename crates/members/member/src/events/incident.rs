@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sitegate_api::{Event, EventKind, Incident, ProblemId};
+use sitegate_api::{Downtime, Event, EventKind, Incident, ProblemId};
 use sitegate_host::few::few;
 use sitegate_protocol::{Dependencies, TicketName};
 
-use super::time;
-use super::transfer::down_clause;
+use super::{downtime, time};
 
 /// A follower that starts later than this after its head, in ms, has a story of its own.
 const FOLLOWS_WITHIN_MS: u64 = 300_000;
@@ -17,9 +16,13 @@ const PROBLEMS_TRAIL_MS: u64 = 10_000;
 /// Sets `incident` and `part_of` in `events`, which are sorted by time.
 pub(super) fn mark(events: &mut [Event], dependencies: &Dependencies) {
     let mut groups: BTreeMap<TicketName, Vec<&mut Event>> = BTreeMap::new();
+    let is_failure = |it: &&Event| it.problem.as_ref().is_some_and(|it| it.id == ProblemId::ServiceDown);
+    let failed = BTreeSet::from_iter(events.iter().filter(is_failure).filter_map(|it| it.ticket.clone()));
     for event in events {
         let ticket = event.ticket.as_deref().and_then(|name| TicketName::new(name).ok());
-        if let Some(ticket) = ticket.filter(|ticket| dependencies.involves(ticket)) {
+        if let Some(ticket) =
+            ticket.filter(|ticket| dependencies.involves(ticket) || failed.contains(ticket.as_str()))
+        {
             groups.entry(dependencies.head(&ticket).clone()).or_default().push(event);
         }
     }
@@ -45,14 +48,18 @@ fn at_ms(event: &Event) -> u64 {
     time::parse(&event.at).unwrap_or_default()
 }
 
-/// When the ticket of a change of holder stopped running.
+fn downtime_of(event: &Event) -> Option<Downtime> {
+    event.transfer.as_ref()?.downtime
+}
+
+/// When the ticket of a change of holder stopped serving.
 fn stopped_ms(event: &Event) -> Option<u64> {
-    Some(at_ms(event).saturating_sub(event.transfer.as_ref()?.down_ms?))
+    Some(at_ms(event).saturating_sub(downtime_of(event)?.before_ms))
 }
 
 /// When the ticket of a change of holder ran again, or else when it was acquired.
 fn started_ms(event: &Event) -> u64 {
-    at_ms(event) + event.transfer.as_ref().and_then(|it| it.steps.as_ref()?.start_ms).unwrap_or_default()
+    at_ms(event) + downtime_of(event).map_or(0, |it| it.ms - it.before_ms)
 }
 
 /// Marks the incident around `events[change]`. The other events are those between the head's previous change of
@@ -63,6 +70,8 @@ fn mark_one(events: &mut [&mut Event], change: usize) {
     let mut parts = BTreeSet::new();
     let mut began_ms = stopped_ms(&head).unwrap_or(at_ms(&head));
     let mut ended_ms = started_ms(&head);
+    let is_part = |event: &Event| downtime_of(event).is_none_or(|it| it.at_least);
+    let mut at_least = is_part(&head);
     for (index, event) in events.iter().enumerate().skip(change + 1) {
         let is_alike = (event.kind == EventKind::Granted) == (head.kind == EventKind::Granted);
         let follows =
@@ -71,10 +80,8 @@ fn mark_one(events: &mut [&mut Event], change: usize) {
             parts.insert(index);
             began_ms = began_ms.min(stopped_ms(event).unwrap_or(began_ms));
             ended_ms = ended_ms.max(started_ms(event));
+            at_least |= is_part(event);
         }
-    }
-    if followers.is_empty() {
-        return;
     }
     let has_moved = |event: &Event| {
         event.ticket == head.ticket || event.ticket.as_ref().is_some_and(|it| followers.contains(it))
@@ -95,6 +102,11 @@ fn mark_one(events: &mut [&mut Event], change: usize) {
             down.extend(event.ticket.clone().filter(|it| since_ms < stop_ms && followers.contains(it)));
         }
     }
+    // A problem begins only once a check has noticed the failure.
+    let has_failed_before = began_ms < stop_ms;
+    if followers.is_empty() && !has_failed_before {
+        return;
+    }
     for (index, event) in events.iter_mut().enumerate() {
         let is_meanwhile =
             (began_ms.saturating_sub(1000)..ended_ms).contains(&at_ms(event)) && has_moved(event);
@@ -104,13 +116,20 @@ fn mark_one(events: &mut [&mut Event], change: usize) {
             event.part_of.get_or_insert_with(|| head.id.clone());
         }
     }
-    let own_ms = head.transfer.as_ref().and_then(|transfer| transfer.down_ms);
-    let down_ms = own_ms.map(|_| ended_ms - began_ms);
-    let what = head.text.trim_suffix(&down_clause(own_ms));
+    let at_least = at_least || has_failed_before;
+    let own = downtime_of(&head);
+    let whole = own.map(|_| Downtime {
+        before_ms: at_ms(&head).saturating_sub(began_ms),
+        ms: ended_ms - began_ms,
+        at_least,
+    });
+    let what = head.text.trim_suffix(&downtime::clause(own));
     let failed =
         if down.is_empty() { String::new() } else { format!("; {} had been down", few(down.iter())) };
-    let text = format!("{what}{failed}; followed by {}{}", few(followers.iter()), down_clause(down_ms));
-    events[change].incident = Some(Box::new(Incident { down_ms, text }));
+    let followed =
+        if followers.is_empty() { String::new() } else { format!("; followed by {}", few(followers.iter())) };
+    let text = format!("{what}{failed}{followed}{}", downtime::clause(whole));
+    events[change].incident = Some(Box::new(Incident { down_ms: whole.map(|it| it.ms), at_least, text }));
 }
 
 /// Equal for the beginning and the end of one problem.
@@ -126,16 +145,9 @@ mod tests {
     use super::*;
 
     fn moved(ticket: &str, to: &str, second: u64, down_ms: u64) -> Event {
-        let text = format!("{ticket} moved to {to}{}", down_clause(Some(down_ms)));
-        let transfer = Transfer {
-            from: None,
-            to: Some(to.into()),
-            token: 0,
-            cause: String::new(),
-            down_ms: Some(down_ms),
-            silent_since: None,
-            steps: None,
-        };
+        let downtime = Some(Downtime { before_ms: down_ms, ms: down_ms, at_least: false });
+        let text = format!("{ticket} moved to {to}{}", downtime::clause(downtime));
+        let transfer = Transfer { to: Some(to.into()), downtime, ..Transfer::default() };
         let event =
             Event::new(format!("{ticket}@{second}"), time::format(second * 1000), EventKind::Moved, text);
         Event { ticket: Some(ticket.into()), transfer: Some(transfer), ..event }
@@ -162,7 +174,7 @@ mod tests {
             moved("db", "paris", 200, 1000),
             moved("files", "paris", 900, 1000),
         ];
-        let down = |ms| down_clause(Some(ms));
+        let down = |ms| format!("; down for {}", time::downtime(ms));
         let expected = [
             format!("db moved to lyon; followed by files, web{}", down(5000)),
             format!("other moved to lyon{}", down(1000)),
@@ -188,8 +200,7 @@ mod tests {
             moved("db", "lyon", 100, 1000),
             moved("web", "lyon", 102, 4000),
         ];
-        let expected =
-            format!("db moved to lyon; web had been down; followed by web{}", down_clause(Some(32_000)));
+        let expected = "db moved to lyon; web had been down; followed by web; down for at least 32.0 s";
         assert_eq!(lines(events), [expected]);
     }
 }

@@ -190,10 +190,11 @@ fn tell_leases(
     fulfilled: &mut BTreeSet<String>,
 ) {
     // Tokens order the events of a ticket, even if the members' clocks disagree.
-    let mut earliest_ms = 0;
+    let (mut earliest_ms, mut downtime) = (0, None);
     for (index, lease) in leases.iter().enumerate() {
         if let Some(begin) = &lease.begin {
-            let mut event = transfer::began(leases[..index].last(), lease, begin, site_of);
+            let mut event = transfer::began((leases[..index].last(), downtime), lease, begin, site_of);
+            downtime = event.transfer.as_ref().and_then(|it| it.downtime);
             earliest_ms = begin.at_ms.max(earliest_ms);
             event.at = time::format(earliest_ms);
             events.push(event);

@@ -62,6 +62,7 @@ impl World {
     fn acquire(&mut self, members: &[u8], ms: u64, ticket: &str, token: u64) {
         self.vote(members, ms, ticket, token, &json!({ "holder": "", "token": token, "expire_ms": 60_000 }));
         self.all(&members[..1], ms, ticket, "acquired", &json!({ "token": token }));
+        self.all(&members[..1], ms, ticket, "running", &json!({ "token": token }));
     }
 
     /// lyon takes over at 21:32:11.5 from paris, which renewed last at 21:30:41.
@@ -115,7 +116,9 @@ fn failover_is_the_same_event_for_any_survivors() {
     let mut world = World::with(&["db"]);
     world.take_over("db");
     for members in [&[TIEBREAK][..], &[LYON], &[TIEBREAK, LYON], &[PARIS, LYON, TIEBREAK]] {
-        let line = "db failed over paris → lyon: paris silent since 21:30:41 UTC; down for 90.5 s";
+        // Only the new holder knows when the service has started.
+        let down = if members.contains(&LYON) { "90.5 s" } else { "at least 90.5 s" };
+        let line = format!("db failed over paris → lyon: paris silent since 21:30:41 UTC; down for {down}");
         assert_eq!(world.db(members), [line], "{members:?}");
     }
 }
@@ -146,9 +149,55 @@ fn a_holder_that_survived_names_the_cause_and_ran_until_its_lease_expired() {
         world.take_over("db");
         assert_eq!(
             world.db(&[LYON, PARIS]),
-            [format!("db failed over paris → lyon: {cause}; down for 30.5 s")]
+            [format!("db failed over paris → lyon: {cause}; down for at least 30.5 s")]
         );
     }
+}
+
+/// Replaces the entry about lyon's start by one `after_ms` later, if there is a `detail`.
+fn start_at_lyon(world: &mut World, after_ms: u64, detail: Option<Value>) {
+    let last = world.0.get_mut(&LYON).unwrap().pop_if(|it| it.kind == "running").unwrap();
+    if let Some(detail) = detail {
+        world.all(&[LYON], last.boot_ns / 1_000_000 + after_ms, "db", "running", &detail);
+    }
+}
+
+#[test]
+fn a_synchronous_primary_is_down_from_its_cut_until_its_successor_serves() {
+    let mut world = World::with(&["db"]);
+    world.all(&[PARIS], 71_000, "", "barred", &json!({ "bar": "Unheard" }));
+    world.all(&[PARIS], 101_000, "db", "lost", &json!({ "token": 257 }));
+    world.take_over("db");
+    start_at_lyon(&mut world, 7000, Some(json!({ "token": 514, "was_synchronous": true })));
+    assert_eq!(world.db(&[LYON, PARIS]), ["db failed over paris → lyon: paris lost quorum; down for 97.5 s"]);
+}
+
+#[test]
+fn a_failure_between_two_checks_counts_from_the_second() {
+    let mut world = World::with(&["db"]);
+    let failed =
+        json!({ "why": "503", "running_at_ns": 2_000_000_000_u64, "failed_at_ns": 7_000_000_000_u64 });
+    world.all(&[PARIS], 9000, "db", "check-failed-too-often", &failed);
+    world.hand_over("Unhealthy", 12_300);
+    assert!(world.db(&[LYON, PARIS])[0].ends_with("; down for at least 5.3 s"));
+}
+
+#[test]
+fn a_start_that_fails_does_not_end_the_downtime() {
+    let mut world = World::with(&["db"]);
+    world.hand_over("Vacate", 12_300);
+    start_at_lyon(&mut world, 0, None);
+    world.all(&[LYON], 20_000, "db", "relinquishing", &json!({ "token": 770, "why": "Unhealthy" }));
+    world.vote(
+        &[LYON, PARIS],
+        21_000,
+        "db",
+        1026,
+        &json!({ "holder": null, "token": 770, "proof": "Receipt" }),
+    );
+    world.acquire(&[PARIS, LYON], 22_000, "db", 1281);
+    let lines = world.db(&[LYON, PARIS]);
+    assert!(lines[0].ends_with("at least 2.3 s") && lines[1].ends_with("at least 12.0 s"), "{lines:?}");
 }
 
 #[test]

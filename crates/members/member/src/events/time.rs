@@ -31,3 +31,9 @@ pub fn downtime(ms: u64) -> String {
 fn timestamp(unix_ms: u64) -> Timestamp {
     i64::try_from(unix_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or(Timestamp::MAX)
 }
+
+/// A [`downtime`] that may be only a part of the whole.
+#[must_use]
+pub fn at_least(ms: u64, is_part: bool) -> String {
+    format!("{}{}", if is_part { "at least " } else { "" }, downtime(ms))
+}

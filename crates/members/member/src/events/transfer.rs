@@ -1,9 +1,10 @@
 //! Changes of holders as events: their kind, cause and downtime.
 
-use sitegate_api::{Event, EventKind, Steps, Transfer};
+use sitegate_api::{Downtime, Event, EventKind, Steps, Transfer};
 use sitegate_protocol::Token;
 
-use super::account::{Begin, Cause, Gap, Lease};
+use super::account::{Begin, Cause, Lease};
+use super::downtime::{self, Stop, since, stopping_ms};
 use super::time;
 
 /// A ticket that is free for less than this, in ms, is on its way to another site: its release is not an
@@ -18,23 +19,20 @@ struct Explanation {
     is_failure: bool,
     cause: String,
     silent_since_ms: Option<u64>,
-    down_ms: Option<u64>,
+    stop: Option<Stop>,
 }
 
-/// The event for the beginning of `lease`, which follows `previous`.
-pub(super) fn began(previous: Option<&Lease>, lease: &Lease, begin: &Begin, site_of: SiteOf<'_>) -> Event {
+/// The event for the beginning of `lease`, which follows `previous`. That began with the `earlier` downtime.
+pub(super) fn began(
+    (previous, earlier): (Option<&Lease>, Option<Downtime>),
+    lease: &Lease,
+    begin: &Begin,
+    site_of: SiteOf<'_>,
+) -> Event {
     let ticket = &lease.ticket;
     let to = site_of(lease.token);
     let id = format!("held:{ticket}:{}", lease.token);
-    let mut transfer = Transfer {
-        from: None,
-        to: Some(to.clone()),
-        token: lease.token.0,
-        cause: String::new(),
-        down_ms: None,
-        silent_since: None,
-        steps: None,
-    };
+    let mut transfer = Transfer { to: Some(to.clone()), token: lease.token.0, ..Transfer::default() };
     let Some(previous) = previous.filter(|previous| !is_grant(previous, begin)) else {
         let author = begin.grant.as_ref().map_or("", |grant| &grant.author);
         let text = format!("{ticket} granted to {to}{author}");
@@ -42,13 +40,14 @@ pub(super) fn began(previous: Option<&Lease>, lease: &Lease, begin: &Begin, site
         return event(Event::new(id, time::format(begin.at_ms), EventKind::Granted, text), ticket, transfer);
     };
     let from = site_of(previous.token);
-    let Explanation { is_failure, cause, silent_since_ms, down_ms } = explain(previous, begin, &from);
+    let Explanation { is_failure, cause, silent_since_ms, stop } = explain(previous, begin, &from);
+    let (down_ms, downtime) = (stop.map(|it| it.ms), downtime::downtime((previous, earlier), stop, begin));
     let (kind, what) = match (from == to, is_failure) {
         (true, _) => (EventKind::Reacquired, format!("reacquired by {to}")),
         (false, true) => (EventKind::FailedOver, format!("failed over {from} → {to}")),
         (false, false) => (EventKind::Moved, format!("moved {from} → {to}")),
     };
-    let text = format!("{ticket} {what}: {cause}{}", down_clause(down_ms));
+    let text = format!("{ticket} {what}: {cause}{}", downtime::clause(downtime));
     let silent_since = silent_since_ms.map(time::format);
     let end = &previous.end;
     let steps = Steps {
@@ -57,13 +56,8 @@ pub(super) fn began(previous: Option<&Lease>, lease: &Lease, begin: &Begin, site
         start_ms: begin.starting_ms,
     };
     let steps = (steps != Steps::default()).then(|| steps.into());
-    let transfer = Transfer { from: Some(from), cause, down_ms, silent_since, steps, ..transfer };
+    let transfer = Transfer { from: Some(from), cause, down_ms, downtime, silent_since, steps, ..transfer };
     event(Event::new(id, time::format(begin.at_ms), kind, text), ticket, transfer)
-}
-
-/// The end of a line about a change of holder.
-pub(super) fn down_clause(down_ms: Option<u64>) -> String {
-    down_ms.map(|ms| format!("; down for {}", time::downtime(ms))).unwrap_or_default()
 }
 
 /// The event for a lease that left its ticket free at `at_ms`.
@@ -79,15 +73,7 @@ pub(super) fn released(lease: &Lease, at_ms: u64, site_of: SiteOf<'_>) -> Event 
         (cause, text)
     };
     let id = format!("released:{ticket}:{}", lease.token);
-    let transfer = Transfer {
-        from: Some(from),
-        to: None,
-        token: lease.token.0,
-        cause,
-        down_ms: None,
-        silent_since: None,
-        steps: None,
-    };
+    let transfer = Transfer { from: Some(from), token: lease.token.0, cause, ..Transfer::default() };
     event(Event::new(id, time::format(at_ms), EventKind::Released, text), ticket, transfer)
 }
 
@@ -118,51 +104,44 @@ fn event(event: Event, ticket: &str, transfer: Transfer) -> Event {
     Event { ticket: Some(ticket.to_owned()), member, transfer: Some(transfer), ..event }
 }
 
-/// How long the holder of `previous` took to stop. If the holder has no record of the stop's beginning, the time counts
-/// from the request.
-fn stopping_ms(previous: &Lease, begin: &Begin) -> Option<u64> {
-    let measured = |gap: Option<Gap>| gap.filter(|gap| gap.after == previous.token).map(|gap| gap.ms);
-    let since_request =
-        measured(begin.requested).zip(measured(begin.free)).map(|(all, free)| all.saturating_sub(free));
-    let own = previous.end.stopping_ms?;
-    Some(since_request.filter(|_| previous.end.is_stop_resumed).map_or(own, |ms| ms.max(own)))
-}
-
 fn explain(previous: &Lease, begin: &Begin, from: &str) -> Explanation {
     let end = &previous.end;
-    let measured = |gap: Option<Gap>| gap.filter(|gap| gap.after == previous.token).map(|gap| gap.ms);
     if was_released(previous, begin) {
         let unexplained = || match begin.is_takeover {
             true => (true, format!("{from} gave it up after a failure")),
             false => (false, format!("{from} handed it over")),
         };
         let (is_failure, cause) = given_up(previous, from).unwrap_or_else(unexplained);
-        let down_ms =
-            stopping_ms(previous, begin).zip(measured(begin.free)).map(|(stopping, free)| stopping + free);
-        return Explanation { is_failure, cause, silent_since_ms: None, down_ms };
+        return Explanation {
+            is_failure,
+            cause,
+            silent_since_ms: None,
+            stop: Stop::released(previous, begin),
+        };
     }
     if end.cause == Some(Cause::GrantedTwice) {
         let cause = format!("granted while {from} still held it");
-        return Explanation { is_failure: false, cause, silent_since_ms: None, down_ms: None };
+        return Explanation { is_failure: false, cause, silent_since_ms: None, stop: None };
     }
-    let silent_ms = measured(begin.silent);
-    let silent_since_ms = silent_ms.map(|ms| begin.at_ms.saturating_sub(ms));
-    let since = silent_since_ms.map(time::in_text);
-    // A holder that survived has run its resources until the lease expired.
-    let after_expiry = silent_ms.zip(end.expire_ms).map(|(silent, expire)| silent.saturating_sub(expire));
-    let (mut cause, down_ms) = match (end.cause, since) {
-        (Some(cause @ (Cause::NoQuorum | Cause::DiskStalled | Cause::FenceDaemonLost | Cause::Drill)), _) => {
-            (describe(cause, from), after_expiry)
-        }
-        // The host may have gone down with its daemon.
-        (Some(Cause::DaemonStopped), _) => (describe(Cause::DaemonStopped, from), silent_ms),
-        (_, Some(since)) => (format!("{from} silent since {since}"), silent_ms),
-        (_, None) => (format!("{from} stopped renewing its lease"), None),
+    let silent_since_ms = since(begin.silent, previous).map(|ms| begin.at_ms.saturating_sub(ms));
+    let mut cause = match (end.cause, silent_since_ms.map(time::in_text)) {
+        (
+            Some(
+                cause @ (Cause::NoQuorum
+                | Cause::DiskStalled
+                | Cause::FenceDaemonLost
+                | Cause::Drill
+                | Cause::DaemonStopped),
+            ),
+            _,
+        ) => describe(cause, from),
+        (_, Some(since)) => format!("{from} silent since {since}"),
+        (_, None) => format!("{from} stopped renewing its lease"),
     };
     if let Some(attestation) = &end.attestation {
         cause += &format!(", attested dead{}", attestation.author);
     }
-    Explanation { is_failure: true, cause, silent_since_ms, down_ms }
+    Explanation { is_failure: true, cause, silent_since_ms, stop: Stop::silent(previous, begin) }
 }
 
 /// Whether a holder released its ticket because of a failure, and the cause.

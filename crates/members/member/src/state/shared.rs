@@ -67,6 +67,8 @@ pub struct Shared {
     pub trial_checks: OnceLock<mpsc::Sender<TrialCheck>>,
     /// Lets replicas catch up before a move. Set by a site as it starts.
     pub catch_ups: OnceLock<mpsc::Sender<Preparation>>,
+    /// Compares this site with the holder before a move. Set by a site as it starts.
+    pub comparisons: OnceLock<mpsc::Sender<ComparisonRequest>>,
     /// The site's nodes. Set by a site as it starts.
     pub nodes: OnceLock<Arc<dyn SiteNodes>>,
     /// Held during a reload, and while the fence daemon takes longer plans on the strength of the current
@@ -88,6 +90,9 @@ pub struct Shared {
 /// A request to run a ticket's `before-acquire` check without acquiring the ticket. The reply is the error if
 /// the check fails.
 pub type TrialCheck = (TicketName, oneshot::Sender<Option<String>>);
+
+/// The tickets to compare, and where the result goes.
+pub type ComparisonRequest = (Vec<TicketName>, oneshot::Sender<Vec<sitegate_api::SiteDifference>>);
 
 /// A request to let a replica catch up before a move is recorded.
 #[derive(Debug)]
@@ -134,6 +139,7 @@ impl Shared {
             measured_starts: tokio::sync::watch::Sender::default(),
             trial_checks: OnceLock::new(),
             catch_ups: OnceLock::new(),
+            comparisons: OnceLock::new(),
             outlook: OnceLock::new(),
             nodes: OnceLock::new(),
             reloading: tokio::sync::Mutex::default(),

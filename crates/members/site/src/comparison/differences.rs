@@ -23,6 +23,8 @@ pub(super) enum Effect {
     /// The service could start on other data, or without a part.
     Endangers,
     LikelyFails,
+    /// The service would start, but lack something that it has at the holder.
+    Lacks,
     /// The service would behave differently.
     Differs,
 }
@@ -75,7 +77,9 @@ impl Pair<'_> {
                 );
                 vec![Difference { effect: Effect::RunsOtherImage, ..differs(name, text) }]
             }
-            (_, Some(Fact::Defect { text })) => vec![differs(name, format!("at {standby}, {text}"))],
+            (_, Some(Fact::Defect { text })) => {
+                vec![Difference { effect: Effect::Lacks, ..differs(name, format!("at {standby}, {text}")) }]
+            }
             (Some(Fact::Defect { text }), _) => vec![differs(name, format!("at {holder}, {text}"))],
             (Some(Fact::Values { values: theirs, .. }), Some(Fact::Values { values: ours, cure })) => {
                 let describe = |name: &str| {
@@ -134,7 +138,7 @@ impl Pair<'_> {
                 let effect = match (is_vital, theirs) {
                     (true, Some(_)) => Effect::Fails,
                     (true, None) => Effect::LikelyFails,
-                    (false, _) => Effect::Differs,
+                    (false, _) => Effect::Lacks,
                 };
                 vec![Difference { effect, ..differs(name, format!("unlike at {holder}, {lack}")) }]
             }
@@ -327,7 +331,7 @@ mod tests {
         let need = |lack: Option<&str>, mount, is_vital| json!({"kind": "need", "lack": lack, "mount": mount, "is_vital": is_vital});
         let missing = |is_vital| need(Some("it is missing"), "", is_vital);
         assert_eq!(compared(need(None, "", true), missing(true)), "Fails x: unlike at paris, it is missing");
-        assert!(compared(need(None, "", false), missing(false)).starts_with("Differs"));
+        assert!(compared(need(None, "", false), missing(false)).starts_with("Lacks"));
         assert_eq!(compared(need(None, "/srv/drbd", true), missing(true)), "");
         assert_eq!(compared(missing(true), missing(true)), "");
     }

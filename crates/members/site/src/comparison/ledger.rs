@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::{Duration, Instant};
 
-use sitegate_api::ProblemId;
+use sitegate_api::{ProblemId, SiteDifference};
 use sitegate_host::text::shortened;
 use sitegate_member::site::OwnProblem;
 use sitegate_protocol::TicketName;
@@ -57,6 +57,17 @@ pub(super) struct Comparison {
     pub(super) named_elsewhere: BTreeSet<String>,
 }
 
+/// Which differences show at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Urgency {
+    /// Those without a grace.
+    Routine,
+    /// The ticket is about to move here: all but mere differences, as in a rolling deploy. The former holder will find those.
+    Move,
+    /// All: the service fails here, and any may be the cause.
+    Failing,
+}
+
 /// Why a comparison was not made.
 pub(super) enum Unmade {
     /// The other site has an older release, or has not been up, which is a problem of its own.
@@ -106,13 +117,12 @@ impl Ledger {
         found.map(|(ticket, _)| ticket.clone())
     }
 
-    /// Takes the result of a comparison. At a standby, a failure that lasts counts as a difference. While the service
-    /// `is_failing` here, any difference may be the cause, and shows at once.
+    /// Takes the result of a comparison. At a standby, a failure that lasts counts as a difference.
     pub(super) fn record(
         &mut self,
         ticket: &TicketName,
         found: Result<Comparison, Unmade>,
-        (is_standby, is_failing): (bool, bool),
+        (is_standby, urgency): (bool, Urgency),
         now: Instant,
     ) {
         let Comparison { differences, is_complete, named_elsewhere } =
@@ -133,8 +143,11 @@ impl Ledger {
         for difference in differences {
             let old = before.extract_if(.., |it| it.difference.name == difference.name).next();
             let (since, was_shown) = old.map_or((now, false), |it| (it.since, it.is_shown));
-            let is_mutual = matches!(difference.effect, Effect::Differs | Effect::Endangers) || !is_standby;
-            let is_urgent = is_failing && !difference.name.is_empty();
+            let is_mutual = matches!(difference.effect, Effect::Differs | Effect::Lacks | Effect::Endangers)
+                || !is_standby;
+            let is_urgent = !difference.name.is_empty()
+                && (urgency == Urgency::Failing
+                    || urgency == Urgency::Move && difference.effect != Effect::Differs);
             let is_news = !(is_mutual && named_elsewhere.contains(&difference.name))
                 && (is_urgent || is_standby && now - since >= grace(difference.effect));
             findings.push(Finding { difference, since, is_shown: was_shown || is_news });
@@ -147,37 +160,49 @@ impl Ledger {
         }
     }
 
+    pub(super) fn tracks(&self, ticket: &TicketName) -> bool {
+        self.due.contains_key(ticket)
+    }
+
     /// The differences that have lasted, as problems of `site`.
     pub(super) fn problems(&self, site: &str) -> Vec<OwnProblem> {
-        let mut problems = Vec::new();
-        for (ticket, Open { is_standby, findings }) in &self.open {
-            for Difference { name, effect, text } in
-                findings.iter().filter(|it| it.is_shown).map(|it| &it.difference)
-            {
-                let (id, lead) = match effect {
-                    Effect::RunsTwice if *is_standby => {
-                        (ProblemId::RunsWithoutTicket, format!("{site} does not hold {ticket}"))
-                    }
-                    Effect::Fails | Effect::RunsOtherImage if *is_standby => {
-                        (ProblemId::CannotAcquire, format!("{site} could not start {ticket}"))
-                    }
-                    Effect::Fails | Effect::LikelyFails => {
-                        (ProblemId::SitesDiffer, format!("{ticket} may not start at {site}"))
-                    }
-                    _ => (ProblemId::SitesDiffer, format!("{ticket} may not work at {site}")),
-                };
-                let (text, quoted) = (shortened(text, TEXT_CHARS_MAX), serde_json::Value::from(&**name));
-                let accept =
-                    format!(". If this is intended, add `accept = [{quoted}]` to its table in fenced.toml");
-                let text = format!("{lead}: {text}{}", if name.is_empty() { "" } else { &accept });
-                problems.push(OwnProblem {
-                    detail: name.clone(),
-                    ..OwnProblem::new(id, Some(ticket.clone()), text)
-                });
-            }
-        }
-        problems
+        let all = self
+            .open
+            .iter()
+            .flat_map(|(ticket, open)| open.findings.iter().map(move |it| (ticket, open, it)));
+        let shown = all.filter(|(.., it)| it.is_shown);
+        shown.map(|(ticket, open, it)| problem(site, ticket, open.is_standby, &it.difference)).collect()
     }
+
+    /// All differences of `tickets` at `site`, however new.
+    pub(super) fn differences(&self, site: &str, tickets: &[TicketName]) -> Vec<SiteDifference> {
+        let open = tickets.iter().filter_map(|ticket| self.open.get_key_value(ticket));
+        let all = open.flat_map(|(ticket, open)| {
+            open.findings.iter().map(|it| problem(site, ticket, open.is_standby, &it.difference))
+        });
+        all.map(|it| SiteDifference { prevents_start: it.id == ProblemId::CannotAcquire, text: it.text })
+            .collect()
+    }
+}
+
+fn problem(site: &str, ticket: &TicketName, is_standby: bool, difference: &Difference) -> OwnProblem {
+    let Difference { name, effect, text } = difference;
+    let (id, lead) = match effect {
+        Effect::RunsTwice if is_standby => {
+            (ProblemId::RunsWithoutTicket, format!("{site} does not hold {ticket}"))
+        }
+        Effect::Fails | Effect::RunsOtherImage if is_standby => {
+            (ProblemId::CannotAcquire, format!("{site} could not start {ticket}"))
+        }
+        Effect::Fails | Effect::LikelyFails => {
+            (ProblemId::SitesDiffer, format!("{ticket} may not start at {site}"))
+        }
+        _ => (ProblemId::SitesDiffer, format!("{ticket} may not work at {site}")),
+    };
+    let (text, quoted) = (shortened(text, TEXT_CHARS_MAX), serde_json::Value::from(&**name));
+    let accept = format!(". If this is intended, add `accept = [{quoted}]` to its table in fenced.toml");
+    let text = format!("{lead}: {text}{}", if name.is_empty() { "" } else { &accept });
+    OwnProblem { detail: name.clone(), ..OwnProblem::new(id, Some(ticket.clone()), text) }
 }
 
 /// How long a difference must last to be a problem.
@@ -185,7 +210,7 @@ const fn grace(effect: Effect) -> Duration {
     match effect {
         Effect::RunsTwice | Effect::Fails | Effect::RunsOtherImage | Effect::Endangers => Duration::ZERO,
         Effect::LikelyFails => EVERY,
-        Effect::Differs => DEPLOY_TAKES,
+        Effect::Lacks | Effect::Differs => DEPLOY_TAKES,
     }
 }
 
@@ -204,7 +229,7 @@ mod tests {
     fn finding_outlasts_a_change_of_holder_until_it_is_disproved() {
         let (mut ledger, db, start) = (Ledger::default(), TicketName::new("db").unwrap(), Instant::now());
         ledger.track([db.clone()].into(), start);
-        ledger.record(&db, Ok(found(Some(Effect::Fails))), (true, false), start);
+        ledger.record(&db, Ok(found(Some(Effect::Fails))), (true, Urgency::Routine), start);
         let results = [
             Err(Unmade::NoFacts),
             Ok(Comparison::default()),
@@ -215,7 +240,7 @@ mod tests {
             let now = start + Duration::from_secs(60 * minutes);
             assert_eq!(ledger.next(now, |_| false, |_| false), Some(db.clone()));
             assert_eq!(ledger.problems("lyon")[0].id, ProblemId::SitesDiffer);
-            ledger.record(&db, result, (false, false), now);
+            ledger.record(&db, result, (false, Urgency::Routine), now);
         }
         assert!(ledger.problems("lyon").is_empty());
         assert_eq!(ledger.next(start + DEPLOY_TAKES * 2, |_| false, |_| false), None);
@@ -227,7 +252,12 @@ mod tests {
             let (mut ledger, db) = (Ledger::default(), TicketName::new("db").unwrap());
             let comparison =
                 Comparison { named_elsewhere: [named.into()].into(), ..found(Some(Effect::Differs)) };
-            ledger.record(&db, Ok(comparison), (false, is_failing), Instant::now());
+            ledger.record(
+                &db,
+                Ok(comparison),
+                (false, if is_failing { Urgency::Failing } else { Urgency::Routine }),
+                Instant::now(),
+            );
             assert_eq!(ledger.problems("lyon").len(), expected);
         }
     }
@@ -240,7 +270,7 @@ mod tests {
             let now = start + Duration::from_secs(*second);
             if let Some(ticket) = ledger.next(now, |_| true, |_| false) {
                 let differs = ticket.as_str() == "t0" && during.contains(second);
-                ledger.record(&ticket, Ok(found(differs.then_some(effect))), (true, false), now);
+                ledger.record(&ticket, Ok(found(differs.then_some(effect))), (true, Urgency::Routine), now);
             }
             !ledger.problems("lyon").is_empty()
         }));
@@ -263,7 +293,7 @@ mod tests {
                 ledger.record(
                     &TicketName::new("db").unwrap(),
                     Err(unmade()),
-                    (true, false),
+                    (true, Urgency::Routine),
                     start + Duration::from_secs(*second),
                 );
                 !ledger.problems("lyon").is_empty()
@@ -277,6 +307,17 @@ mod tests {
     fn cure_is_noticed_soon_among_any_number_of_tickets() {
         for count in [1, 100, 10_000] {
             assert!((398..420).contains(&shown(count, Effect::Differs, 0..400).unwrap().1));
+        }
+    }
+
+    #[test]
+    fn what_a_site_lacks_outlives_a_move_there_and_a_deploy_raises_nothing() {
+        for (effect, expected) in [(Effect::Lacks, 1), (Effect::Differs, 0)] {
+            let (mut ledger, db, now) = (Ledger::default(), TicketName::new("db").unwrap(), Instant::now());
+            ledger.record(&db, Ok(found(Some(effect))), (true, Urgency::Move), now);
+            assert_eq!(ledger.differences("lyon", &[db]).len(), 1);
+            ledger.next(now, |_| false, |_| false);
+            assert_eq!(ledger.problems("lyon").len(), expected);
         }
     }
 }

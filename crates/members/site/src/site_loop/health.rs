@@ -2,7 +2,7 @@
 
 use sitegate_config::Check;
 use sitegate_member::journal::Content;
-use sitegate_member::journal::content::{Failed, TokenDetail};
+use sitegate_member::journal::content::{Failed, Serving};
 use sitegate_protocol::{TicketName, Token};
 use tokio::time::Instant;
 
@@ -61,25 +61,28 @@ impl SiteLoop {
             Outcome::Serves if self.starting.serves_by(&ticket, token).is_some() => {
                 self.serves(&ticket, token);
             }
-            Outcome::Fails(why, running_at_ns) if self.pump.ill(&ticket, token) => {
-                if running_at_ns.is_none() {
+            Outcome::Fails(why, times) if self.pump.ill(&ticket, token) => {
+                if times.is_none() {
                     self.port.shared.started(
                         &ticket,
                         token,
                         Some(&format!("its check has never passed: {why}")),
                     );
                 }
-                self.note_unhealthy(&ticket, &why, running_at_ns);
+                self.note_unhealthy(&ticket, &why, times.unzip());
             }
             _ => {}
         }
     }
 
     fn serves(&mut self, ticket: &TicketName, token: Token) {
+        let known = self.port.handle.latest().and_then(|it| it.tickets.get(ticket).cloned());
+        let was_synchronous =
+            known.is_some_and(|it| it.was_synchronous_elsewhere(self.port.shared.names.me()));
         self.note(
             Some(ticket),
             format!("{ticket} has started (token {token})"),
-            Content::Running(TokenDetail { token }),
+            Content::Running(Serving { token, was_synchronous }),
         );
         self.port.shared.set_open_start(ticket, None);
         if let Some(took) = self.starting.end(ticket, Instant::now()) {
@@ -87,10 +90,15 @@ impl SiteLoop {
         }
     }
 
-    pub(super) fn note_unhealthy(&mut self, ticket: &TicketName, why: &str, running_at_ns: Option<u64>) {
+    pub(super) fn note_unhealthy(
+        &mut self,
+        ticket: &TicketName,
+        why: &str,
+        (running_at_ns, failed_at_ns): (Option<u64>, Option<u64>),
+    ) {
         self.checking.remove(ticket);
         self.started.end(ticket);
-        let failed = Failed { why: Some(why.to_owned()), running_at_ns };
+        let failed = Failed { why: Some(why.to_owned()), running_at_ns, failed_at_ns };
         self.note(
             Some(ticket),
             format!("{ticket} failed its health check: {why}"),

@@ -167,6 +167,19 @@ pub struct Failed {
     /// When the service was last seen running, in nanoseconds of the boot clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running_at_ns: Option<u64>,
+    /// When it first failed its check after that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_at_ns: Option<u64>,
+}
+
+/// A service that has started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Serving {
+    /// The lease's token.
+    pub token: Token,
+    /// Whether it was a synchronous standby, without which the previous holder could not commit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_synchronous: bool,
 }
 
 /// A deadline by both clocks of the member.

@@ -530,8 +530,8 @@ impl Commands {
         } else {
             next_intent(cx, pending, ticket, &current, &held).map(|changed| Intent {
                 version: current.version + 1,
-                author: Author { who: Author::shorten(&caller.who), via: Some(cx.me()) },
-                reason: Author::shorten(&caller.reason),
+                author: Author { who: Author::shorten(&caller.who, Author::LENGTH_MAX), via: Some(cx.me()) },
+                reason: Author::shorten(&caller.reason, Author::REASON_MAX),
                 request: caller.request,
                 ..changed
             })
@@ -560,7 +560,8 @@ impl Commands {
         if request != 0 && current.request == request {
             return Some(current);
         }
-        let author = Author { who: Author::shorten(&pending.caller.who), via: Some(cx.me()) };
+        let author =
+            Author { who: Author::shorten(&pending.caller.who, Author::LENGTH_MAX), via: Some(cx.me()) };
         Some(Standby { version: current.version + 1, mode, author, request })
     }
 
@@ -851,8 +852,11 @@ impl Commands {
             Some(Arc::new(Revision {
                 version: draft.replaces + 1,
                 text: draft.text.clone(),
-                author: Author { who: Author::shorten(&pending.caller.who), via: Some(cx.me()) },
-                reason: Author::shorten(&pending.caller.reason),
+                author: Author {
+                    who: Author::shorten(&pending.caller.who, Author::LENGTH_MAX),
+                    via: Some(cx.me()),
+                },
+                reason: Author::shorten(&pending.caller.reason, Author::LENGTH_MAX),
                 at: draft.at,
             }))
         } else {

@@ -45,8 +45,8 @@ pub(crate) struct Monitor {
     /// The services whose last check has left processes that would not die. No check starts while they live,
     /// or they would pile up.
     survivors: BTreeSet<Name>,
-    /// When each service was last seen running.
-    running_at: BTreeMap<Name, Boot>,
+    /// When each service was last seen running, and when it was first seen down after that.
+    running_at: BTreeMap<Name, (Boot, Option<Boot>)>,
     /// The tasks that wait for the end of a main process. Dropping a sender ends its task.
     watches: BTreeMap<Name, oneshot::Sender<()>>,
 }
@@ -212,7 +212,9 @@ impl Monitor {
             failover_after: resource.failover_after.map(span),
         };
         if matches!(result, Ok(Health::Up)) {
-            self.running_at.insert(name.clone(), check.began);
+            self.running_at.insert(name.clone(), (check.began, None));
+        } else if let (Ok(Health::Down(_)), Some((_, failed_at))) = (&result, self.running_at.get_mut(name)) {
+            failed_at.get_or_insert(Boot(boot_ns()));
         }
         let result = (result.map_err(|error| ActionError::new(error.to_string())), timed_out);
         if let Some(verdict) = self.services.end(Boot(boot_ns()), check, result, terms) {
@@ -230,7 +232,7 @@ impl Monitor {
     /// Does nothing unless the resource is started.
     fn add(&mut self, name: &Name, pump: &Pump, after: Duration) {
         if let Some((token, Activity::Started)) = activity(pump, name) {
-            self.running_at.entry(name.clone()).or_insert(Boot(boot_ns()));
+            self.running_at.entry(name.clone()).or_insert((Boot(boot_ns()), None));
             self.services.watch(name, token, Boot(boot_ns()).plus(span(after)));
         }
     }
@@ -285,7 +287,7 @@ fn with_forecast(why: &str, after: Option<Duration>, plan: &Plan) -> String {
 /// Updates the findings, and logs only what has changed.
 fn report(
     verdict: Liveness,
-    (check, running_at): (&Check, Option<Boot>),
+    (check, running_at): (&Check, Option<(Boot, Option<Boot>)>),
     plan: &Plan,
     findings: &mut Findings,
 ) {
@@ -308,7 +310,8 @@ fn report(
                 error!(%ticket, "the service is down: {why}");
             }
             let mut due = Finding::new(why, token);
-            due.running_at_ns = running_at.map(|at| at.0);
+            due.running_at_ns = running_at.map(|(at, _)| at.0);
+            due.failed_at_ns = running_at.and_then(|(_, at)| Some(at?.0));
             due.restarts_here = restarts_here;
             if let Some(after) = after.filter(|_| is_due)
                 && findings.begin_with(Kind::FailoverDue, name, due)

@@ -41,6 +41,10 @@ pub(super) async fn judge(
     ) {
         return Ok(Ok(Vec::new()));
     }
+    let compared = match super::comparison::before_move(api, asked, commands).await {
+        Ok(notes) => notes,
+        Err(refusal) => return Ok(Err(refusal)),
+    };
     let until = Instant::now() + REPORTS_TRAIL;
     loop {
         let observed = api.look().await?;
@@ -59,6 +63,8 @@ pub(super) async fn judge(
             Ok(stops) => {
                 let stranded = || stops.iter().filter(|stop| !stop.is_safe());
                 let mut notes = differences(api, &api.problems(&observed), commands);
+                notes.retain(|it| !compared.contains(it));
+                notes.extend_from_slice(&compared);
                 let Some(first) = stranded().next() else { return Ok(Ok(notes)) };
                 let what = gate::describe(api, &outlook, stranded());
                 if !is_move || asked.force {

@@ -102,8 +102,8 @@ pub(super) struct Ticket {
     drilled: Option<Token>,
     /// The last failure of the resources here.
     failure: Option<String>,
-    /// When the resources were last seen running before the failure.
-    running_at_ns: Option<u64>,
+    /// When the resources were last seen running before the failure, and when they first failed their check.
+    running_at_ns: Option<(u64, Option<u64>)>,
     has_failed_to_start: bool,
 }
 
@@ -132,6 +132,7 @@ impl Ticket {
                 let measured = cx.since(self.starting.take(), of.token);
                 // Another thread writes this entry, so it may even precede that of the acquisition.
                 if let Some(begin) = &mut self.lease(of.token).begin {
+                    begin.was_synchronous |= of.was_synchronous;
                     begin.starting_ms.get_or_insert(measured.unwrap_or(cx.at_ms.saturating_sub(begin.at_ms)));
                 }
             }
@@ -164,7 +165,7 @@ impl Ticket {
                 // Up to 0.2.0, only the text had the cause.
                 let in_text = || entry.text.split_once(": ").map_or(&*entry.text, |(_, output)| output);
                 let output = failed.why.as_deref().unwrap_or_else(in_text);
-                self.running_at_ns = failed.running_at_ns;
+                self.running_at_ns = failed.running_at_ns.map(|ns| (ns, failed.failed_at_ns));
                 self.failure = Some(shortened(&one_line(output), FAILURE_CHARS_MAX).into_owned());
             }
             Content::StartFailed(of) => {
@@ -337,12 +338,14 @@ impl Ticket {
 
     fn stop(&mut self, token: Token, cause: Cause, cx: &Context) {
         let failure = self.failure.take().filter(|_| cause == Cause::Unhealthy);
-        let down_since_ns = self.running_at_ns.take().filter(|_| failure.is_some()).unwrap_or(cx.boot_ns);
+        let (down_since_ns, failed_at_ns) =
+            self.running_at_ns.take().filter(|_| failure.is_some()).unwrap_or((cx.boot_ns, None));
         let is_resumed = cx.since(self.resumed, token).is_some_and(|ms| ms < RESUMED_STOP_MS);
         let earlier = self.stopping.filter(|(stopped, _)| is_resumed && *stopped == token);
         let end = &mut self.lease(token).end;
         end.cause = Some(cause);
         end.failure = failure;
+        end.unchecked_ms = failed_at_ns.map(|ns| ns.saturating_sub(down_since_ns) / NS_PER_MS);
         end.is_stop_resumed |= is_resumed && earlier.is_none();
         self.held = None;
         self.stopping = earlier.or(Some((token, down_since_ns)));

@@ -127,8 +127,13 @@ impl Request {
                 Outcome::Ends(Reply::Done(Done::Members(self.result(&next))))
             }
             Ok(Progress::Before(next)) => {
-                let author = Author { who: Author::shorten(&self.caller.who), via: Some(cx.me()) };
-                let next = Membership { author, reason: Author::shorten(&self.caller.reason), ..next };
+                let author =
+                    Author { who: Author::shorten(&self.caller.who, Author::LENGTH_MAX), via: Some(cx.me()) };
+                let next = Membership {
+                    author,
+                    reason: Author::shorten(&self.caller.reason, Author::LENGTH_MAX),
+                    ..next
+                };
                 if is_recovery { Outcome::Recover(next) } else { Outcome::Propose(next) }
             }
             // A report may still be in transit.
