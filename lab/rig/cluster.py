@@ -21,8 +21,12 @@ class Node(Protocol):
     place: int
 
 
-def corosync_conf(name: str, nodes: Sequence[Node], token_ms: int = TOKEN_MS, waits_for_all: bool = True) -> str:
-    listed = "".join(f"node {{\nname: {node.name}\nnodeid: {node.place}\nring0_addr: {address(node.place)}\n}}\n" for node in nodes)
+def corosync_conf(
+    name: str, nodes: Sequence[Node], token_ms: int = TOKEN_MS, waits_for_all: bool = True, address_of: Callable[[Node], str] | None = None
+) -> str:
+    """For hosts with systemd, light nodes and virtual machines. A node's `place` is its id."""
+    ring = address_of or (lambda node: address(node.place))
+    listed = "".join(f"node {{\nname: {node.name}\nnodeid: {node.place}\nring0_addr: {ring(node)}\n}}\n" for node in nodes)
     quorum = f"two_node: {int(len(nodes) == 2)}\n" + "wait_for_all: 0\n" * (not waits_for_all)
     return (
         f"totem {{\nversion: 2\ncluster_name: {name}\ntransport: knet\ntoken: {token_ms}\ncrypto_cipher: none\ncrypto_hash: none\n}}\n"

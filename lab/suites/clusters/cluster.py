@@ -8,9 +8,11 @@ import subprocess
 import threading
 import time
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 from lab import GUEST
+from lab.rig import cluster
 from lab.rig.text import replaced
 from lab.suites.clusters.software import SOFTWARE
 from lab.suites.vm import image
@@ -26,11 +28,9 @@ ln -s /usr/bin/sitegate /usr/sbin/fence_sitegate; ln -s /usr/bin/corosync-cmapct
 
 
 def corosync_conf(names: list[str]) -> str:
-    nodes = "".join(f"node {{\nname: {name}\nnodeid: {COROSYNC_IDS[name]}\nring0_addr: {ADDRESSES[name]}\n}}\n" for name in names)
-    return (
-        "system {\nsched_rr: no\n}\ntotem {\nversion: 2\ncluster_name: lab\ntoken: 5000\n}\nlogging {\nto_syslog: no\n}\n"
-        f"quorum {{\nprovider: corosync_votequorum\ntwo_node: {int(len(names) == 2)}\nwait_for_all: 1\n}}\nnodelist {{\n{nodes}}}\n"
-    )
+    nodes = [SimpleNamespace(name=name, place=COROSYNC_IDS[name]) for name in names]
+    shared = cluster.corosync_conf("lab", nodes, address_of=lambda node: ADDRESSES[node.name])
+    return shared.replace("quorum {\n", "quorum {\nwait_for_all: 1\n") + "system {\nsched_rr: no\n}\nlogging {\nto_syslog: no\n}\n"
 
 
 def put(guest: Guest, path: str, data: bytes, mode: str = "644") -> None:

@@ -53,6 +53,10 @@ impl Facts<'_> {
         let costs_vote = is_dead || cause.id == Id::MemberNotVoting;
         let is_own = cause.member.is_some() && cause.member == effect.member;
         match (&effect.id, &effect.ticket) {
+            (Id::QuorumAtRisk | Id::MemberUnreachable, _) if cause.id == Id::LinkDown => {
+                let mut cut_off = self.prospects.members.iter().filter(|it| it.is_relayed);
+                cut_off.any(|it| effect.member.is_none_or(|member| member == it.id))
+            }
             (Id::QuorumAtRisk, _) => costs_vote,
             (Id::MemberNotVoting, _) => is_own && cause.id == Id::DiskFails,
             (Id::CannotAcquire, None) => is_own && matches!(cause.id, Id::DiskFails | Id::FenceDaemonDown),

@@ -37,9 +37,9 @@ pub struct Incidents {
     /// When this process first saw each open page.
     #[serde(skip)]
     learned: BTreeMap<Page, u64>,
-    /// When the first subjects of the latest incidents left them.
+    /// When the last page of a subject has ended at any member, if that was recently.
     #[serde(skip)]
-    ended: BTreeMap<Subject, u64>,
+    ended: BTreeMap<u32, u64>,
 }
 
 /// A message that is due.
@@ -121,6 +121,8 @@ impl Incidents {
     /// Takes the current `findings` and the other members' pages, and returns the messages that are due.
     pub fn update(&mut self, findings: &Findings<'_>, shared: &Ledger, now_ms: u64) -> Vec<Notice> {
         self.ledger.merge(shared);
+        let ended = self.learned.keys().filter(|page| self.ledger.has_ended(**page));
+        self.ended.extend(ended.map(|page| (page.subject, now_ms)));
         let learned = |page| (page, self.learned.get(&page).copied().unwrap_or(now_ms));
         self.learned = self.ledger.open().map(learned).collect();
         self.ended.retain(|_, at| now_ms - *at < SAME_STORY_MS + WARNING_AFTER_MS);
@@ -160,7 +162,7 @@ impl Incidents {
             if shortest_ms < needed_ms {
                 return true;
             }
-            self.ended.insert(incident.first.clone(), now_ms);
+            self.ended.insert(digest_of(&incident.first), now_ms);
             for Sent { key, page, cause } in incident.sent.drain(..) {
                 page.into_iter().for_each(|page| self.ledger.record(page, true));
                 notices.push(Notice { key, level: Level::Warning, cause, healthy_ms: Some(shortest_ms) });
@@ -179,9 +181,8 @@ impl Incidents {
             if subjects.iter().any(|it| self.due(it, findings, now_ms).is_some()) {
                 let is_paged = |it: &&Subject| self.ledger.open().any(|page| page.subject == digest_of(it));
                 let first = subjects.iter().find(is_paged).unwrap_or(&subjects[0]).clone();
-                let is_relapse = self.ended.contains_key(&first);
                 let subjects = subjects.into_iter().map(|it| (it, None)).collect();
-                self.open.push(Incident { first, subjects, sent: Vec::new(), is_relapse });
+                self.open.push(Incident { first, subjects, sent: Vec::new(), is_relapse: false });
             } else if subjects.iter().all(|it| self.watched[it].since[0].is_none()) {
                 // While one subject waits for its page, the healthy ones stay: the members then agree on the first.
                 for subject in subjects {
@@ -235,7 +236,8 @@ impl Incidents {
         self.ledger.record(page, false);
 
         let incident = &mut self.open[index];
-        incident.is_relapse &= level == Level::Warning;
+        incident.is_relapse =
+            level == Level::Warning && (incident.is_relapse || self.ended.contains_key(&subject));
         for (subject, known) in &mut incident.subjects {
             *known = Some(level).max(*known);
             self.watched.get_mut(subject)?.last[..=level as usize].fill(now_ms);

@@ -472,7 +472,11 @@ fn a_cut_between_two_members_shows_on_the_third() {
         assert_eq!(occurrences[1..], occurrences[..2]);
         assert!(world.forecast(LYON).obstacle.unwrap().starts_with("paris still reaches a quorum"));
         world.after(200);
-        assert!(world.nodes[LYON].problems.iter().all(|it| it.severity == Severity::Warning));
+        let mut problems = world.nodes[LYON].problems.iter();
+        assert!(
+            problems.all(|it| it.severity == Severity::Warning
+                && it.caused_by.is_some() != (it.id == ProblemId::LinkDown))
+        );
     }
 }
 

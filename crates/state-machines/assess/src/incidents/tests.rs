@@ -122,7 +122,10 @@ fn a_link_that_flaps_pages_twice_at_most() {
     for (down_s, up_s) in [(12, 3), (12, 12), (30, 30), (60, 55)] {
         let mut world = World::default();
         for _ in 0..5 {
-            world.both(down_s, &[("db", DEGRADED), ("LYON", DEGRADED)]).both(up_s, &[]);
+            // The first time, one member takes longer to see the recovery.
+            let late_s = if world.second == 0 { up_s } else { 0 };
+            world.both(down_s, &[("db", DEGRADED), ("LYON", DEGRADED)]);
+            world.apart(late_s, [Some(&[]), Some(&[("db", Unsettled)])]).both(up_s - late_s, &[]);
         }
         assert!([2, 4].contains(&world.messages().len()), "{:?}", world.received);
     }
