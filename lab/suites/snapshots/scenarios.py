@@ -50,8 +50,14 @@ def refusals(shop: Shop) -> None:
 
 
 def failed_adoption(shop: Shop) -> None:
-    """The project writes to the copy until the check gives up, and the undo must keep that."""
-    shop.do("$", f"{shop.create} --http-check http://localhost:1/", 7, UNDONE, within_s=SLOW_S)
+    """The project writes to the copy until the start of a follower fails, and the undo must keep that."""
+    fails_once = "if [ -e /run/fails ]; then rm /run/fails; sleep 15; exit 1; fi"
+    unit = f"[Service]\nExecStartPre=/bin/sh -c '{fails_once}'\nExecStart=/bin/sleep infinity\n"
+    for host in shop.disk:
+        host.write("/etc/systemd/system/last.service", unit)
+        shell(host, "systemctl daemon-reload")
+    shell(shop.holder, "systemctl start last; touch /run/fails")
+    shop.do("$", f"{shop.create} --ticket last --unit last --with shop", 7, UNDONE, within_s=SLOW_S)
     traces = f"find {VOLUME} -mindepth 1; find /opt /var/lib/docker/volumes -maxdepth 2 -type l -o -name '*sitegate*' -o -name '*override*'"
     for host in shop.disk:
         expect(not (left := shell(host, traces)), f"nothing is left at {host.name}: {left}")

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sitegate_api::{Problem, Severity};
 use sitegate_mutant::planted;
 
@@ -22,6 +22,9 @@ const WARNING_AFTER_MS: u64 = 10_000;
 const HEALTHY_FOR_MS: u64 = 10_000;
 /// What happens within this many ms counts as one story: a relapse, a side effect, or another member's page.
 const SAME_STORY_MS: u64 = 60_000;
+/// A member that pages this many ms after the others has missed the beginning. It ends the page so much later too, so that
+/// receivers keep their text.
+const LATE_MS: u64 = 3000;
 /// The most pages of one incident.
 const PAGES_MAX: usize = 64;
 
@@ -58,13 +61,17 @@ pub struct Notice {
 #[derive(Debug, Serialize, Deserialize)]
 struct Incident {
     first: Subject,
-    /// Each subject, with the level up to which its trouble is no news.
-    #[serde(with = "pairs")]
-    subjects: BTreeMap<Subject, Option<Level>>,
+    #[serde(serialize_with = "write_pairs", deserialize_with = "read_pairs")]
+    subjects: Subjects,
     sent: Vec<Sent>,
     /// Whether it is a warning that came back soon after its end. It then waits longer for the next end.
     is_relapse: bool,
+    /// Whether this member has joined the page of others long after them.
+    is_late: bool,
 }
+
+/// Each subject, with the level up to which its trouble is no news.
+type Subjects = BTreeMap<Subject, Option<Level>>;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Sent {
@@ -115,6 +122,7 @@ impl Incidents {
             subjects,
             sent: vec![Sent { key, page: None, cause }],
             is_relapse: false,
+            is_late: false,
         });
     }
 
@@ -144,6 +152,7 @@ impl Incidents {
         let mut notices = Vec::new();
         self.open.retain_mut(|incident| {
             let needed_ms = if incident.is_relapse { SAME_STORY_MS } else { HEALTHY_FOR_MS };
+            let needed_ms = needed_ms + if incident.is_late { LATE_MS } else { 0 };
             let healthy_ms = |subject| self.watched[subject].healthy_ms(now_ms);
             let shortest_ms = incident.subjects.keys().map(healthy_ms).min().unwrap_or_default();
             // Receivers have seen the end of such a page, so any further trouble is news.
@@ -182,7 +191,13 @@ impl Incidents {
                 let is_paged = |it: &&Subject| self.ledger.open().any(|page| page.subject == digest_of(it));
                 let first = subjects.iter().find(is_paged).unwrap_or(&subjects[0]).clone();
                 let subjects = subjects.into_iter().map(|it| (it, None)).collect();
-                self.open.push(Incident { first, subjects, sent: Vec::new(), is_relapse: false });
+                self.open.push(Incident {
+                    first,
+                    subjects,
+                    sent: Vec::new(),
+                    is_relapse: false,
+                    is_late: false,
+                });
             } else if subjects.iter().all(|it| self.watched[it].since[0].is_none()) {
                 // While one subject waits for its page, the healthy ones stay: the members then agree on the first.
                 for subject in subjects {
@@ -236,11 +251,12 @@ impl Incidents {
         self.ledger.record(page, false);
 
         let incident = &mut self.open[index];
+        incident.is_late = self.learned.get(&page).is_some_and(|at| now_ms - at >= LATE_MS);
         incident.is_relapse =
             level == Level::Warning && (incident.is_relapse || self.ended.contains_key(&subject));
         for (subject, known) in &mut incident.subjects {
-            *known = Some(level).max(*known);
-            self.watched.get_mut(subject)?.last[..=level as usize].fill(now_ms);
+            *known = Some(page.level).max(*known);
+            self.watched.get_mut(subject)?.last[..=page.level as usize].fill(now_ms);
         }
         let letter = if page.level == Level::Critical { 'c' } else { 'w' };
         let key = format!("{}:{}:{letter}", incident.first, page.number);
@@ -274,19 +290,13 @@ fn digest_of(subject: &Subject) -> u32 {
     (digest(subject) >> 43) as u32
 }
 
-/// A map as a list of pairs, since JSON has only strings as keys.
-mod pairs {
-    use super::{BTreeMap, Deserialize, Level, Subject};
+/// Writes the map as a list of pairs, since JSON has only strings as keys.
+fn write_pairs<S: Serializer>(subjects: &Subjects, to: S) -> Result<S::Ok, S::Error> {
+    to.collect_seq(subjects)
+}
 
-    type Subjects = BTreeMap<Subject, Option<Level>>;
-
-    pub(super) fn serialize<S: serde::Serializer>(map: &Subjects, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_seq(map)
-    }
-
-    pub(super) fn deserialize<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Subjects, D::Error> {
-        Ok(Vec::deserialize(from)?.into_iter().collect())
-    }
+fn read_pairs<'de, D: Deserializer<'de>>(from: D) -> Result<Subjects, D::Error> {
+    Ok(Vec::deserialize(from)?.into_iter().collect())
 }
 
 #[cfg(test)]

@@ -222,7 +222,7 @@ impl Client {
 
     /// `POST /v1/site/compare`, which lets `site` compare itself with the holder of `tickets`.
     #[doc(hidden)]
-    pub fn compare(&self, site: &str, tickets: &[&str]) -> Call<'_, Vec<crate::SiteDifference>> {
+    pub fn compare(&self, site: &str, tickets: &[&str]) -> Call<'_, Vec<crate::problem::SiteDifference>> {
         self.call(Request::post("/v1/site/compare", &(site, tickets)).within(SLOW_REPLY_WITHIN))
     }
 

@@ -152,3 +152,13 @@ fn members_that_cannot_talk_end_each_page_that_they_have_sent() {
         ["1 page group:db:1:c", "10 page group:db:1:w", "30 end group:db:1:w", "30 end group:db:1:c"];
     assert_eq!(world.messages(), expected);
 }
+
+#[test]
+fn a_member_that_has_joined_a_critical_page_with_a_warning_knows_of_the_outage() {
+    let messages = World::default()
+        .apart(5, [Some(&[("db", DOWN)]), None])
+        .both(12, &[("db", Unknown), ("LYON", DEGRADED)])
+        .both(5, &[("db", DOWN)])
+        .messages();
+    assert_eq!(messages, ["1 page group:db:1:c", "32 end group:db:1:c"]);
+}

@@ -27,7 +27,8 @@ pub(in crate::api) async fn compare(
 ) -> Result<Json<Vec<SiteDifference>>, ApiError> {
     let Json((site, tickets)) =
         body.map_err(|error| ApiError::bad_request(error.body_text(), "send a site and tickets"))?;
-    Ok(Json(differences(&api, super::site(&site, &api.shared.names)?, &tickets).await))
+    let unknown = || ApiError::bad_request("there is no such member", "`sitegate status` lists the members");
+    Ok(Json(differences(&api, api.shared.names.id(&site).ok_or_else(unknown)?, &tickets).await))
 }
 
 /// The differences that `tickets` and their followers would meet at `site`. There are none if it cannot be asked.
