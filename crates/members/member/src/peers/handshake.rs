@@ -161,8 +161,8 @@ mod tests {
     fn versions_are_agreed() {
         let of = |oldest, newest| answer_to("1s", "tiebreak", (oldest, newest));
         assert_matches!(of(1, 1), HelloReply::Welcome { version: 1, .. });
-        assert_matches!(of(1, 9), HelloReply::Welcome { version: 7, .. });
-        assert_matches!(of(8, 9), HelloReply::Refused(Refused::Version { oldest: 1, newest: 7 }));
+        assert_matches!(of(1, 9), HelloReply::Welcome { version: 8, .. });
+        assert_matches!(of(9, 9), HelloReply::Refused(Refused::Version { oldest: 1, newest: 8 }));
         assert_matches!(of(0, 0), HelloReply::Refused(Refused::Version { .. }));
     }
 }

@@ -138,7 +138,7 @@ fn the_status_has_the_version_of_each_member() {
     let (_formation, daemons) = Formation::started();
     for member in status(&daemons[0])["members"].as_array().unwrap() {
         assert_eq!(member["version"], env!("CARGO_PKG_VERSION"));
-        assert_eq!(member["protocol_version"], 7);
+        assert_eq!(member["protocol_version"], 8);
     }
 }
 

@@ -192,8 +192,8 @@ fn frame_of(id: u8) -> Packet {
 fn versions_and_id_maps_that_do_not_fit_are_refused() {
     let mut held = Held::new();
     let (mut stream, formation) = as_lyon(&mut held);
-    let newer = Hello { oldest: 8, newest: 9, ..Hello::new(&formation, Lane::Bulk, 1) };
-    assert_eq!(greet(&mut stream, &newer), HelloReply::Refused(Refused::Version { oldest: 1, newest: 7 }));
+    let newer = Hello { oldest: 9, newest: 9, ..Hello::new(&formation, Lane::Bulk, 1) };
+    assert_eq!(greet(&mut stream, &newer), HelloReply::Refused(Refused::Version { oldest: 1, newest: 8 }));
     let (mut stream, formation) = as_lyon(&mut held);
     let other = Hello { id_map: [7; 32], ..Hello::new(&formation, Lane::Bulk, 1) };
     assert_eq!(greet(&mut stream, &other), HelloReply::Refused(Refused::IdMap));
@@ -451,7 +451,7 @@ mod slow {
         paris.change("/v1/config", &json!({ "text": text }));
         assert_eq!(
             greet(&mut before, &earlier),
-            HelloReply::Refused(Refused::Version { oldest: 3, newest: 7 })
+            HelloReply::Refused(Refused::Version { oldest: 3, newest: 8 })
         );
         paris.files.wait_for_log(&["refused a member", "needs a later one: upgrade it"]);
     }
