@@ -33,6 +33,8 @@ const PAUSE: Duration = Duration::from_secs(2);
 const LIST_EVERY: Duration = Duration::from_secs(15);
 const WITHIN: Duration = Duration::from_secs(60);
 const ANSWER_WITHIN: Duration = Duration::from_secs(45);
+/// How long a move waits for a standby that has only just started, and cannot tell its facts yet.
+const ANSWERS_AFTER: Duration = Duration::from_secs(4);
 /// How many moves may wait for a comparison.
 const WAITING_MAX: usize = 16;
 
@@ -80,12 +82,15 @@ impl Comparer {
                 request = requests.recv() => request,
                 () = &mut turn => None,
             };
-            self.list().await;
+            self.list(request.is_some()).await;
             let me = self.shared.names.name(self.shared.names.me());
             if let Some((mut tickets, reply)) = request {
                 tickets.retain(|it| self.ledger.tracks(it) && holder(&self.handle, it).is_some());
+                let until = Instant::now() + ANSWERS_AFTER;
                 for ticket in tickets.iter().take_while(|_| !reply.is_closed()) {
-                    self.compare(ticket, Urgency::Move).await;
+                    while !self.compare(ticket, Urgency::Move).await && Instant::now() < until {
+                        sleep(PAUSE / 8).await;
+                    }
                 }
                 drop(reply.send(self.ledger.differences(&me, &tickets)));
             } else {
@@ -97,8 +102,8 @@ impl Comparer {
         }
     }
 
-    async fn list(&mut self) {
-        if Instant::now() >= self.list_at
+    async fn list(&mut self, at_once: bool) {
+        if (at_once || Instant::now() >= self.list_at)
             && let Ok(Ok(mut tickets)) =
                 timeout(WITHIN, facts::resources(&self.shared.configuration.get().local.fence_socket)).await
         {
@@ -128,7 +133,8 @@ impl Comparer {
         }
     }
 
-    async fn compare(&mut self, ticket: &TicketName, urgency: Urgency) {
+    /// Returns false if this site has not had all its facts.
+    async fn compare(&mut self, ticket: &TicketName, urgency: Urgency) -> bool {
         let Self { shared, clients, references, .. } = self;
         let settings = shared.settings.get();
         let is_other = |site: &MemberId| {
@@ -145,7 +151,9 @@ impl Comparer {
             }
             None => Ok(Comparison { is_complete: true, ..Comparison::default() }),
         };
+        let is_partial = found.as_ref().is_ok_and(|it| !it.is_complete);
         self.ledger.record(ticket, found, (holder.is_some(), urgency), Instant::now());
+        !is_partial
     }
 }
 
