@@ -186,7 +186,8 @@ async fn compare(
     let ports = BTreeSet::from_iter(theirs.listening().map(|it| it.port()));
     let report = || own::report(shared, ticket.clone(), ports.clone());
     let ours = if is_holder { report().await } else { ports::without_own(report).await };
-    let ours = ours.map_err(|error| Unmade::Failed(error.to_string()))?;
+    let mut ours = ours.map_err(|error| Unmade::Failed(error.to_string()))?;
+    references.recall_libraries(ticket, is_holder, &mut ours);
     let (holder, standby) = (&shared.names.name(other), &shared.names.name(shared.names.me()));
     let differences =
         Pair { ticket: ticket.as_str(), holder, standby, theirs: &theirs, ours: &ours }.differences();

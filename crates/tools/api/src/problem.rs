@@ -51,8 +51,8 @@ pub struct Impact {
 pub struct SiteDifference {
     /// The text of its problem.
     pub text: String,
-    /// Whether the service could not start at the standby.
-    pub prevents_start: bool,
+    /// Whether the service would not start at the standby, or a part of it does not work there.
+    pub prevents_move: bool,
 }
 
 /// `GET /v1/problems`.

@@ -49,6 +49,8 @@ pub enum Fact {
     Taken { addresses: BTreeMap<String, String> },
     /// A fault that needs no comparison, with its cure.
     Defect { text: String },
+    /// A part of the service that has been tried here and does not work, with its cure.
+    Broken { text: String },
     /// A fault that no deploy explains, with its cure. One about data at `path` ends when a ticket replicates that.
     Hazard { text: String, path: Option<std::path::PathBuf> },
     /// A container's image. Two are the same if their `content` is, or if they share one of their `origins`. Only the

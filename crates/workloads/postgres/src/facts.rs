@@ -48,7 +48,10 @@ const QUERY: &str = r"
         'library_directory', (SELECT setting FROM pg_config WHERE name = 'PKGLIBDIR'),
         'ident', ARRAY(SELECT concat_ws(' ', map_name, sys_name, pg_username) FROM pg_ident_file_mappings WHERE error IS NULL),
         'archive_command', current_setting('archive_command'),
-        'databases', ARRAY(SELECT datname FROM pg_database WHERE datallowconn AND pg_is_in_recovery() ORDER BY oid LIMIT 100)))";
+        'databases', ARRAY(SELECT datname FROM pg_database WHERE datallowconn AND pg_is_in_recovery() ORDER BY oid LIMIT 100),
+        'other_locales', ARRAY(SELECT min(datname::text) FROM pg_database WHERE datallowconn AND NOT pg_is_in_recovery()
+            AND (datcollate, datctype) <> (SELECT datcollate, datctype FROM pg_database WHERE datname = current_database())
+            GROUP BY datcollate, datctype ORDER BY 1 LIMIT 100)))";
 
 /// The libraries of the functions that were created after `initdb`, each with the statement that loads it.
 const LIBRARIES: &str = "SELECT coalesce(json_object_agg(probin, format('LOAD %L', probin)), '{}')
@@ -68,6 +71,8 @@ struct Answer {
     archive_command: String,
     /// Only at a standby.
     databases: Vec<String>,
+    /// Only at a primary: one database for each locale that this session has not needed.
+    other_locales: Vec<String>,
 }
 
 /// A server that refuses sessions raises its own problem, and reports no facts.
@@ -97,8 +102,9 @@ pub(crate) async fn of(data_dir: &Path) -> Result<Facts> {
         .then(|| "a program or directory in archive_command is missing; install or create it".to_owned());
     facts.insert("archive paths".to_owned(), Fact::Need { lack, mount: String::new(), is_vital: false });
     let (mut loaded, mut failed) = (BTreeSet::new(), BTreeMap::new());
-    for database in &answer.databases {
-        for (library, error) in use_database(&server, database, &mut loaded).await {
+    for database in answer.databases.iter().chain(&answer.other_locales) {
+        let loaded = Some(&mut loaded).filter(|_| answer.other_locales.is_empty());
+        for (library, error) in use_database(&server, database, loaded).await {
             let Error::Sql(error) = error else { continue };
             let Some(error) = error.as_db_error().filter(|it| is_of_host(it.code())) else { continue };
             let name = format!("database {database}");
@@ -112,7 +118,7 @@ pub(crate) async fn of(data_dir: &Path) -> Result<Facts> {
                 .filter(|it| !it.contains('/'))
             {
                 Some(library) => drop(failed.insert(stem(library), (name, text))),
-                None => drop(facts.insert(name, Fact::Defect { text })),
+                None => drop(facts.insert(name, Fact::Broken { text })),
             }
         }
     }
@@ -143,16 +149,17 @@ fn lacks_path(command: &str) -> bool {
     !command.contains("mkdir") && command.split('>').enumerate().any(lacks)
 }
 
-/// Connects as a client would, and loads the libraries that are not among the `loaded` ones. Returns the errors, each
+/// Connects as a client would, and loads the libraries that are not among the `loaded` ones, if given. Returns the errors, each
 /// with its library, if it has one.
 async fn use_database(
     server: &Server,
     database: &str,
-    loaded: &mut BTreeSet<String>,
+    loaded: Option<&mut BTreeSet<String>>,
 ) -> Vec<(Option<String>, Error)> {
     let mut errors = Vec::new();
     let load_all = async {
         let session = Session::in_database(&server.owner, &server.read("postmaster.pid")?, database).await?;
+        let Some(loaded) = loaded else { return Ok(()) };
         for (library, load) in session.json::<BTreeMap<String, String>>(LIBRARIES).await? {
             if loaded.insert(library.clone()) {
                 errors.extend(session.run(&load).await.err().map(|error| (Some(library), error)));

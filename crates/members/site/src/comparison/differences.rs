@@ -23,6 +23,8 @@ pub(super) enum Effect {
     /// The service could start on other data, or without a part.
     Endangers,
     LikelyFails,
+    /// The service would start, but a part of it has been tried and does not work.
+    Breaks,
     /// The service would start, but lack something that it has at the holder.
     Lacks,
     /// The service would behave differently.
@@ -67,6 +69,10 @@ impl Pair<'_> {
     fn of(&self, name: &str) -> Vec<Difference> {
         let Self { holder, standby, .. } = self;
         let differs = |name: &str, text| Difference { name: name.to_owned(), effect: Effect::Differs, text };
+        let breaks = |name: &str, text| Difference {
+            effect: Effect::Breaks,
+            ..differs(name, format!("at {standby}, {text}"))
+        };
         match (self.theirs.facts.get(name), self.ours.facts.get(name)) {
             (Some(Fact::Hazard { text, .. }), _) | (_, Some(Fact::Hazard { text, .. })) => {
                 vec![Difference { effect: Effect::Endangers, ..differs(name, text.clone()) }]
@@ -77,10 +83,11 @@ impl Pair<'_> {
                 );
                 vec![Difference { effect: Effect::RunsOtherImage, ..differs(name, text) }]
             }
-            (_, Some(Fact::Defect { text })) => {
-                vec![Difference { effect: Effect::Lacks, ..differs(name, format!("at {standby}, {text}")) }]
+            (_, Some(Fact::Defect { text })) => vec![differs(name, format!("at {standby}, {text}"))],
+            (Some(Fact::Defect { text } | Fact::Broken { text }), _) => {
+                vec![differs(name, format!("at {holder}, {text}"))]
             }
-            (Some(Fact::Defect { text }), _) => vec![differs(name, format!("at {holder}, {text}"))],
+            (_, Some(Fact::Broken { text })) => vec![breaks(name, text)],
             (Some(Fact::Values { values: theirs, .. }), Some(Fact::Values { values: ours, cure })) => {
                 let describe = |name: &str| {
                     let [theirs, ours] =
@@ -132,7 +139,7 @@ impl Pair<'_> {
                 let lacks =
                     |it| matches!(theirs, Some(Fact::Libraries { installed, .. }) if !installed.contains(it));
                 let only_here = failed.iter().filter(|(library, _)| !lacks(*library));
-                only_here.map(|(_, (name, text))| differs(name, format!("at {standby}, {text}"))).collect()
+                only_here.map(|(_, (name, text))| breaks(name, text)).collect()
             }
             (theirs, Some(Fact::Need { lack: Some(lack), is_vital, .. })) => {
                 let effect = match (is_vital, theirs) {

@@ -143,8 +143,10 @@ impl Ledger {
         for difference in differences {
             let old = before.extract_if(.., |it| it.difference.name == difference.name).next();
             let (since, was_shown) = old.map_or((now, false), |it| (it.since, it.is_shown));
-            let is_mutual = matches!(difference.effect, Effect::Differs | Effect::Lacks | Effect::Endangers)
-                || !is_standby;
+            let is_mutual = matches!(
+                difference.effect,
+                Effect::Differs | Effect::Lacks | Effect::Breaks | Effect::Endangers
+            ) || !is_standby;
             let is_urgent = !difference.name.is_empty()
                 && (urgency == Urgency::Failing
                     || urgency == Urgency::Move && difference.effect != Effect::Differs);
@@ -178,10 +180,16 @@ impl Ledger {
     pub(super) fn differences(&self, site: &str, tickets: &[TicketName]) -> Vec<SiteDifference> {
         let open = tickets.iter().filter_map(|ticket| self.open.get_key_value(ticket));
         let all = open.flat_map(|(ticket, open)| {
-            open.findings.iter().map(|it| problem(site, ticket, open.is_standby, &it.difference))
+            open.findings.iter().map(move |it| (ticket, open.is_standby, &it.difference))
         });
-        all.map(|it| SiteDifference { prevents_start: it.id == ProblemId::CannotAcquire, text: it.text })
-            .collect()
+        let told = |(ticket, is_standby, difference): (_, _, &Difference)| {
+            let OwnProblem { id, text, .. } = problem(site, ticket, is_standby, difference);
+            SiteDifference {
+                prevents_move: id == ProblemId::CannotAcquire || difference.effect == Effect::Breaks,
+                text,
+            }
+        };
+        all.map(told).collect()
     }
 }
 
@@ -210,7 +218,7 @@ const fn grace(effect: Effect) -> Duration {
     match effect {
         Effect::RunsTwice | Effect::Fails | Effect::RunsOtherImage | Effect::Endangers => Duration::ZERO,
         Effect::LikelyFails => EVERY,
-        Effect::Lacks | Effect::Differs => DEPLOY_TAKES,
+        Effect::Breaks | Effect::Lacks | Effect::Differs => DEPLOY_TAKES,
     }
 }
 
@@ -312,10 +320,10 @@ mod tests {
 
     #[test]
     fn what_a_site_lacks_outlives_a_move_there_and_a_deploy_raises_nothing() {
-        for (effect, expected) in [(Effect::Lacks, 1), (Effect::Differs, 0)] {
+        for (effect, expected) in [(Effect::Breaks, 1), (Effect::Lacks, 1), (Effect::Differs, 0)] {
             let (mut ledger, db, now) = (Ledger::default(), TicketName::new("db").unwrap(), Instant::now());
             ledger.record(&db, Ok(found(Some(effect))), (true, Urgency::Move), now);
-            assert_eq!(ledger.differences("lyon", &[db]).len(), 1);
+            assert_eq!(ledger.differences("lyon", &[db])[0].prevents_move, effect == Effect::Breaks);
             ledger.next(now, |_| false, |_| false);
             assert_eq!(ledger.problems("lyon").len(), expected);
         }

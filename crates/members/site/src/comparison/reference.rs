@@ -10,7 +10,10 @@ use sitegate_protocol::{MemberId, TicketName};
 const KEPT_MAX: usize = 1000;
 
 #[derive(Default)]
-pub(super) struct References(BTreeMap<TicketName, (MemberId, Report)>);
+pub(super) struct References(BTreeMap<TicketName, (MemberId, Report)>, BTreeMap<TicketName, Failed>);
+
+/// The libraries that have failed to load at this site, as in [`Fact::Libraries`].
+type Failed = BTreeMap<String, (String, String)>;
 
 impl References {
     /// The site that `ticket` was last compared with.
@@ -50,9 +53,23 @@ impl References {
         Some(report)
     }
 
+    /// Adds to this site's `report` the libraries that it has failed to load as a standby, until they are installed. A
+    /// primary loads none.
+    pub(super) fn recall_libraries(&mut self, ticket: &TicketName, is_standby: bool, report: &mut Report) {
+        for fact in report.facts.values_mut() {
+            let Fact::Libraries { installed, failed } = fact else { continue };
+            let earlier = self.1.remove(ticket).into_iter().flatten();
+            failed.extend(earlier.filter(|(library, _)| !is_standby && !installed.contains(library)));
+            if !failed.is_empty() {
+                self.1.insert(ticket.clone(), failed.clone());
+            }
+        }
+    }
+
     /// Forgets the tickets that are no longer `known`.
     pub(super) fn retain(&mut self, is_known: impl Fn(&TicketName) -> bool) {
         self.0.retain(|ticket, _| is_known(ticket));
+        self.1.retain(|ticket, _| is_known(ticket));
     }
 }
 
@@ -82,5 +99,21 @@ mod tests {
                 .complete(&db, paris, true, report(json!({})))
                 .is_some_and(|it| !it.facts.contains_key("hba"))
         );
+    }
+
+    #[test]
+    fn a_primary_misses_a_library_until_it_is_installed() {
+        let (mut references, db) = (References::default(), TicketName::new("db").unwrap());
+        let mut failures = |is_standby, installed: &[&str]| {
+            let failed =
+                Failed::from_iter(Some(("pg_trgm".into(), Default::default())).filter(|_| is_standby));
+            let fact =
+                Fact::Libraries { installed: installed.iter().map(|it| (*it).into()).collect(), failed };
+            let mut report = Report::default();
+            report.facts.insert("libraries".into(), fact);
+            references.recall_libraries(&db, is_standby, &mut report);
+            matches!(&report.facts["libraries"], Fact::Libraries { failed, .. } if !failed.is_empty())
+        };
+        assert!(failures(true, &[]) && failures(false, &[]) && !failures(false, &["pg_trgm"]));
     }
 }

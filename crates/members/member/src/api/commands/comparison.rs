@@ -48,12 +48,12 @@ async fn differences(api: &Api, site: MemberId, tickets: &[TicketName]) -> Vec<S
     };
     let late = |_| {
         let text = format!("{name} has not compared itself with the holder within {WITHIN:?}");
-        vec![SiteDifference { text, prevents_start: false }]
+        vec![SiteDifference { text, prevents_move: false }]
     };
     timeout(WITHIN, found).await.map_or_else(late, Option::unwrap_or_default)
 }
 
-/// The notes about the differences that these moves would meet, or the refusal if a start would fail. A forced move does
+/// The notes about the differences that these moves would meet, or the refusal if the service would not work. A forced move does
 /// not wait for a comparison.
 pub(super) async fn before_move(
     api: &Api,
@@ -63,7 +63,7 @@ pub(super) async fn before_move(
     let (&Command::Move(_, site), false) = (commands[0], asked.force) else { return Ok(Vec::new()) };
     let found =
         differences(api, site, &Vec::from_iter(commands.iter().filter_map(|it| it.ticket().cloned()))).await;
-    if let Some(fatal) = found.iter().find(|it| it.prevents_start) {
+    if let Some(fatal) = found.iter().find(|it| it.prevents_move) {
         let text = format!("{}{}", if asked.dry_run { "dry run: " } else { "" }, fatal.text);
         let hint = "nothing was changed; --force moves the ticket anyway".to_owned();
         return Err(Progress::Refused { code: RefusalCode::Unwilling, text, hint });
