@@ -103,7 +103,7 @@ pub(crate) async fn of(data_dir: &Path) -> Result<Facts> {
     facts.insert("archive paths".to_owned(), Fact::Need { lack, mount: String::new(), is_vital: false });
     let (mut loaded, mut failed) = (BTreeSet::new(), BTreeMap::new());
     for database in answer.databases.iter().chain(&answer.other_locales) {
-        let loaded = Some(&mut loaded).filter(|_| answer.other_locales.is_empty());
+        let loaded = answer.other_locales.is_empty().then_some(&mut loaded);
         for (library, error) in use_database(&server, database, loaded).await {
             let Error::Sql(error) = error else { continue };
             let Some(error) = error.as_db_error().filter(|it| is_of_host(it.code())) else { continue };

@@ -359,7 +359,7 @@ mod tests {
         let ours = libraries("plpgsql", json!({"postgis": ["database shop", "it fails"]}));
         assert_eq!(
             compared(libraries("postgis", json!({})), ours.clone()),
-            "Differs database shop: at lyon, it fails"
+            "Breaks database shop: at lyon, it fails"
         );
         assert_eq!(compared(libraries("plpgsql", json!({})), ours), "");
     }

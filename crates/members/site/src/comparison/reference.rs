@@ -105,8 +105,7 @@ mod tests {
     fn a_primary_misses_a_library_until_it_is_installed() {
         let (mut references, db) = (References::default(), TicketName::new("db").unwrap());
         let mut failures = |is_standby, installed: &[&str]| {
-            let failed =
-                Failed::from_iter(Some(("pg_trgm".into(), Default::default())).filter(|_| is_standby));
+            let failed = Failed::from_iter(bool::then(is_standby, || ("pg_trgm".into(), Default::default())));
             let fact =
                 Fact::Libraries { installed: installed.iter().map(|it| (*it).into()).collect(), failed };
             let mut report = Report::default();
