@@ -37,7 +37,8 @@ struct OnCall {
 impl World {
     /// Plays some faults while the members page. The formation is calm, with every ticket held, before and after.
     pub(crate) fn test_pages(&mut self) {
-        let is_sound = self.nodes.iter().all(|node| node.votes() && !node.disk.suspect);
+        let is_sound = self.nodes.iter().all(|node| node.votes() && !node.disk.suspect)
+            && self.agree_on_manual_tickets();
         let is_small = self.plan.tickets.len() <= KINDS_MAX && !self.plan.faults.reshapes;
         if self.plan.options.seed % SEEDS != 3 || !is_sound || !is_small || self.checks.is_violated() {
             return;

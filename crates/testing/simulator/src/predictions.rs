@@ -63,13 +63,8 @@ impl World {
     /// Tests one prediction. The formation is calm, with every ticket held, before and after.
     pub(crate) fn test_predictions(&mut self) {
         let is_sound = self.nodes.iter().all(|node| node.votes() && !node.disk.suspect);
-        // A member can only predict the others' behaviour if they agree on which tickets are manual.
-        let manual = |i| {
-            let settings = self.settings_in_use(i);
-            Vec::from_iter(settings.tickets.keys().filter(|ticket| settings.is_manual(ticket)).cloned())
-        };
         if !is_sound
-            || (1..self.nodes.len()).any(|i| manual(i) != manual(0))
+            || !self.agree_on_manual_tickets()
             || self.plan.tickets.len() > KINDS_MAX
             || self.checks.is_violated()
             || self.rng.percent(50)
@@ -98,6 +93,15 @@ impl World {
         self.expect_all_vote(20 * SECOND + 4 * self.longest_lease());
         self.command_all();
         self.expect_all_held(self.aftermath_within());
+    }
+
+    /// A member can only judge the others' tickets if their files agree on which are manual.
+    pub(crate) fn agree_on_manual_tickets(&self) -> bool {
+        let manual = |i| {
+            let settings = self.settings_in_use(i);
+            Vec::from_iter(settings.tickets.keys().filter(|ticket| settings.is_manual(ticket)).cloned())
+        };
+        (1..self.nodes.len()).all(|i| manual(i) == manual(0))
     }
 
     fn draw_live(&mut self) -> usize {
