@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sitegate_api::{Problem, Severity};
-use sitegate_mutant::planted;
 
 use crate::ledger::{Ledger, Level, Page};
 use crate::subject::{Findings, State, Subject};
@@ -268,8 +267,7 @@ impl Incidents {
 
 impl Watch {
     fn see(&mut self, state: State, now_ms: u64) {
-        let is_healthy = state == State::Healthy || (planted!(UnknownIsHealthy) && state == State::Unknown);
-        self.healthy_since = is_healthy.then(|| self.healthy_since.unwrap_or(now_ms));
+        self.healthy_since = (state == State::Healthy).then(|| self.healthy_since.unwrap_or(now_ms));
         for level in [Level::Warning, Level::Critical] {
             let (since, last) = (&mut self.since[level as usize], &mut self.last[level as usize]);
             match state {

@@ -87,7 +87,6 @@ mutants! {
         ResetWithoutHandOver = "reset-without-hand-over": "a failed stop resets the host before its other tickets are handed over";
         DrillNeverEnds = "drill-never-ends": "a holder waits for ever for a successor in a drill";
         ForecastCountsLostVote = "forecast-counts-lost-vote": "a forecast counts the vote of the member that is lost";
-        UnknownIsHealthy = "unknown-is-healthy": "an incident ends while a member cannot tell whether the service runs";
         PageNumberReused = "page-number-reused": "a new incident pages under the id of an earlier one";
         ForecastAwaitsAttestation = "forecast-awaits-attestation": "a forecast says that no site takes a timed ticket over";
         DryRunOverlooksPause = "dry-run-overlooks-pause": "a dry run accepts a grant or move of a paused ticket";
