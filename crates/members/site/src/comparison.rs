@@ -24,7 +24,7 @@ mod ports;
 mod reference;
 
 use differences::Pair;
-use ledger::{Comparison, Ledger, Unmade, Urgency};
+use ledger::{Comparison, Ledger, Occasion, Unmade};
 pub(super) use own::router;
 use reference::References;
 
@@ -88,7 +88,7 @@ impl Comparer {
                 tickets.retain(|it| self.ledger.tracks(it) && holder(&self.handle, it).is_some());
                 let until = Instant::now() + ANSWERS_AFTER;
                 for ticket in tickets.iter().take_while(|_| !reply.is_closed()) {
-                    while !self.compare(ticket, Urgency::Move).await && Instant::now() < until {
+                    while !self.compare(ticket, Occasion::Move).await && Instant::now() < until {
                         sleep(PAUSE / 8).await;
                     }
                 }
@@ -128,13 +128,13 @@ impl Comparer {
         if let Some(ticket) =
             self.ledger.next(Instant::now(), |it| holder(&self.handle, it).is_some(), is_failing)
         {
-            self.compare(&ticket, if is_failing(&ticket) { Urgency::Failing } else { Urgency::Routine })
+            self.compare(&ticket, if is_failing(&ticket) { Occasion::Failing } else { Occasion::Routine })
                 .await;
         }
     }
 
     /// Returns false if this site has not had all its facts.
-    async fn compare(&mut self, ticket: &TicketName, urgency: Urgency) -> bool {
+    async fn compare(&mut self, ticket: &TicketName, occasion: Occasion) -> bool {
         let Self { shared, clients, references, .. } = self;
         let settings = shared.settings.get();
         let is_other = |site: &MemberId| {
@@ -152,7 +152,7 @@ impl Comparer {
             None => Ok(Comparison { is_complete: true, ..Comparison::default() }),
         };
         let is_partial = found.as_ref().is_ok_and(|it| !it.is_complete);
-        self.ledger.record(ticket, found, (holder.is_some(), urgency), Instant::now());
+        self.ledger.record(ticket, found, (holder.is_some(), occasion), Instant::now());
         !is_partial
     }
 }

@@ -57,9 +57,9 @@ pub(super) struct Comparison {
     pub(super) named_elsewhere: BTreeSet<String>,
 }
 
-/// Which differences show at once.
+/// Why the sites are compared. That decides which differences show at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Urgency {
+pub(super) enum Occasion {
     /// Those without a grace.
     Routine,
     /// The ticket is about to move here: all but mere differences, as in a rolling deploy. The former holder will find those.
@@ -122,7 +122,7 @@ impl Ledger {
         &mut self,
         ticket: &TicketName,
         found: Result<Comparison, Unmade>,
-        (is_standby, urgency): (bool, Urgency),
+        (is_standby, occasion): (bool, Occasion),
         now: Instant,
     ) {
         let Comparison { differences, is_complete, named_elsewhere } =
@@ -148,8 +148,8 @@ impl Ledger {
                 Effect::Differs | Effect::Lacks | Effect::Breaks | Effect::Endangers
             ) || !is_standby;
             let is_urgent = !difference.name.is_empty()
-                && (urgency == Urgency::Failing
-                    || urgency == Urgency::Move && difference.effect != Effect::Differs);
+                && (occasion == Occasion::Failing
+                    || occasion == Occasion::Move && difference.effect != Effect::Differs);
             let is_news = !(is_mutual && named_elsewhere.contains(&difference.name))
                 && (is_urgent || is_standby && now - since >= grace(difference.effect));
             findings.push(Finding { difference, since, is_shown: was_shown || is_news });
@@ -237,7 +237,7 @@ mod tests {
     fn finding_outlasts_a_change_of_holder_until_it_is_disproved() {
         let (mut ledger, db, start) = (Ledger::default(), TicketName::new("db").unwrap(), Instant::now());
         ledger.track([db.clone()].into(), start);
-        ledger.record(&db, Ok(found(Some(Effect::Fails))), (true, Urgency::Routine), start);
+        ledger.record(&db, Ok(found(Some(Effect::Fails))), (true, Occasion::Routine), start);
         let results = [
             Err(Unmade::NoFacts),
             Ok(Comparison::default()),
@@ -248,7 +248,7 @@ mod tests {
             let now = start + Duration::from_secs(60 * minutes);
             assert_eq!(ledger.next(now, |_| false, |_| false), Some(db.clone()));
             assert_eq!(ledger.problems("lyon")[0].id, ProblemId::SitesDiffer);
-            ledger.record(&db, result, (false, Urgency::Routine), now);
+            ledger.record(&db, result, (false, Occasion::Routine), now);
         }
         assert!(ledger.problems("lyon").is_empty());
         assert_eq!(ledger.next(start + DEPLOY_TAKES * 2, |_| false, |_| false), None);
@@ -263,7 +263,7 @@ mod tests {
             ledger.record(
                 &db,
                 Ok(comparison),
-                (false, if is_failing { Urgency::Failing } else { Urgency::Routine }),
+                (false, if is_failing { Occasion::Failing } else { Occasion::Routine }),
                 Instant::now(),
             );
             assert_eq!(ledger.problems("lyon").len(), expected);
@@ -278,7 +278,7 @@ mod tests {
             let now = start + Duration::from_secs(*second);
             if let Some(ticket) = ledger.next(now, |_| true, |_| false) {
                 let differs = ticket.as_str() == "t0" && during.contains(second);
-                ledger.record(&ticket, Ok(found(differs.then_some(effect))), (true, Urgency::Routine), now);
+                ledger.record(&ticket, Ok(found(differs.then_some(effect))), (true, Occasion::Routine), now);
             }
             !ledger.problems("lyon").is_empty()
         }));
@@ -301,7 +301,7 @@ mod tests {
                 ledger.record(
                     &TicketName::new("db").unwrap(),
                     Err(unmade()),
-                    (true, Urgency::Routine),
+                    (true, Occasion::Routine),
                     start + Duration::from_secs(*second),
                 );
                 !ledger.problems("lyon").is_empty()
@@ -322,7 +322,7 @@ mod tests {
     fn what_a_site_lacks_outlives_a_move_there_and_a_deploy_raises_nothing() {
         for (effect, expected) in [(Effect::Breaks, 1), (Effect::Lacks, 1), (Effect::Differs, 0)] {
             let (mut ledger, db, now) = (Ledger::default(), TicketName::new("db").unwrap(), Instant::now());
-            ledger.record(&db, Ok(found(Some(effect))), (true, Urgency::Move), now);
+            ledger.record(&db, Ok(found(Some(effect))), (true, Occasion::Move), now);
             assert_eq!(ledger.differences("lyon", &[db])[0].prevents_move, effect == Effect::Breaks);
             ledger.next(now, |_| false, |_| false);
             assert_eq!(ledger.problems("lyon").len(), expected);

@@ -31,26 +31,31 @@ pub(in crate::api) async fn compare(
     Ok(Json(differences(&api, api.shared.names.id(&site).ok_or_else(unknown)?, &tickets).await))
 }
 
-/// The differences that `tickets` and their followers would meet at `site`. There are none if it cannot be asked.
+/// The differences that `tickets` and their followers would meet at `site`. A site that gives no answer has one, which says so.
 async fn differences(api: &Api, site: MemberId, tickets: &[TicketName]) -> Vec<SiteDifference> {
     let (settings, name) = (api.shared.settings.get(), api.shared.names.name(site));
     let all = tickets.iter().flat_map(|it| settings.dependencies.with_followers(it));
     let all = Vec::from_iter(all.take(TICKETS_MAX + 1).cloned());
+    let is_asked = api.monitor.outlook().is_some_and(|it| it.prospects.is_reachable(site));
+    if !is_asked || all.len() > TICKETS_MAX {
+        return Vec::new();
+    }
     let found = async {
-        api.monitor.outlook().filter(|it| it.prospects.is_reachable(site) && all.len() <= TICKETS_MAX)?;
         if site != settings.me {
             let tickets = Vec::from_iter(tickets.iter().map(TicketName::as_str));
             return api.clients().of(site)?.compare(&name, &tickets).await.ok();
         }
+        let Some(comparisons) = api.shared.comparisons.get() else { return Some(Vec::new()) };
         let (reply, result) = oneshot::channel();
-        api.shared.comparisons.get()?.try_send((all, reply)).ok()?;
+        comparisons.try_send((all, reply)).ok()?;
         result.await.ok()
     };
-    let late = |_| {
-        let text = format!("{name} has not compared itself with the holder within {WITHIN:?}");
+    timeout(WITHIN, found).await.ok().flatten().unwrap_or_else(|| {
+        let text = format!(
+            "{name} could not be compared with the holder now, so the move relies on the last comparison"
+        );
         vec![SiteDifference { text, prevents_move: false }]
-    };
-    timeout(WITHIN, found).await.map_or_else(late, Option::unwrap_or_default)
+    })
 }
 
 /// The notes about the differences that these moves would meet, or the refusal if the service would not work. A forced move does
