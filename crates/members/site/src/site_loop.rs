@@ -252,8 +252,8 @@ impl SiteLoop {
             self.carry_out(action);
             done += 1;
         }
-        if !self.port.shared.site().catching_up.is_empty() {
-            self.publish_catching_up();
+        if self.pump.may_defer_stops() || !self.port.shared.site().awaiting_stop.is_empty() {
+            self.publish_awaiting_stop();
         }
         if done >= AT_ONCE / 2 {
             yield_now().await;
@@ -498,7 +498,7 @@ impl SiteLoop {
                 .collect(),
             resetting: resetting(status),
             replicas: replicas(status),
-            catching_up: self.port.shared.site().catching_up.clone(),
+            awaiting_stop: self.port.shared.site().awaiting_stop.clone(),
             runnable: Some(runnable),
             nodes: status.nodes.clone(),
             node: status.node.clone().unwrap_or_default(),

@@ -93,6 +93,8 @@ impl Outlook {
             _ if ticket.view.ownership.held().is_none() || self.expired.get(name).is_some() => true,
             _ if self.is_holder_unreachable(ticket) => false,
             Some(ServiceState::Running) => failing_writes(ticket).is_some(),
+            // Nobody waits for a ticket that is revoked.
+            Some(ServiceState::Stopping) => ticket.is_granted(),
             state => state.is_some(),
         }
     }
@@ -140,6 +142,12 @@ impl Outlook {
         let at = |site| self.prospects.name(site);
         match flaw {
             Flaw::HolderUnreachable(holder) => format!("{} holds {name}, and is unreachable", at(holder)),
+            Flaw::NotRunning(_)
+                if let Some(lease) = ticket.view.ownership.held()
+                    && self.service(name, ticket) == Some(ServiceState::Stopping) =>
+            {
+                format!("{name} is stopping at {}", at(lease.site))
+            }
             Flaw::NotRunning(Outcome::Runs(site)) => match self.service(name, ticket) {
                 Some(ServiceState::Starting) => format!("{name} is starting at {}", at(site)),
                 _ => format!("{name} is not known to run at {}", at(site)),

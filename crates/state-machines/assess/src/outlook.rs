@@ -37,8 +37,8 @@ pub struct OwnServices {
     unknown: BTreeSet<TicketName>,
     /// The starts that the protocol does not track: those of manual tickets, and those that wait for a health check.
     pub open_starts: BTreeSet<TicketName>,
-    /// The tickets that are being given up, and keep running until their group's replicas have caught up.
-    pub catching_up: BTreeSet<TicketName>,
+    /// The tickets that are being given up, and keep running until replicas have caught up or a maintenance has ended.
+    pub awaiting_stop: BTreeSet<TicketName>,
 }
 
 /// The services at another site.
@@ -63,7 +63,7 @@ impl OwnServices {
         Self {
             down: with(ProblemId::ServiceDown).map(|(ticket, text)| (ticket, text.clone())).collect(),
             open_starts,
-            catching_up: BTreeSet::new(),
+            awaiting_stop: BTreeSet::new(),
             unknown: with(ProblemId::ServiceUnknown)
                 .chain(with(ProblemId::ServiceDisabled))
                 .map(|(ticket, _)| ticket)
@@ -81,7 +81,8 @@ impl OwnServices {
                 Some(ServiceState::Starting)
             }
             LocalState::Held if !self.unknown.contains(name) => Some(ServiceState::Running),
-            LocalState::Stopping if self.catching_up.contains(name) => Some(ServiceState::Running),
+            LocalState::Stopping if self.awaiting_stop.contains(name) => Some(ServiceState::Running),
+            LocalState::Stopping | LocalState::Fencing | LocalState::Stopped => Some(ServiceState::Stopping),
             _ => None,
         }
     }

@@ -313,7 +313,7 @@ impl Surveyor<'_> {
         }
     }
 
-    /// Why a ticket that this site should run or hand over is not running, and how long that may last. No
+    /// Why a ticket that this site should run is not running, and how long that may last. No
     /// other member can see this.
     fn why_stopped_here(&self, name: &TicketName, ticket: &Ticket) -> Option<(String, Duration)> {
         let local = ticket.view.local.as_ref()?;
@@ -328,25 +328,21 @@ impl Surveyor<'_> {
         if tenancy.site != self.prospects.settings.me || !ticket.is_granted() {
             return None;
         }
-        // A hand-over is an outage once it takes longer than a failover would.
-        let failover = FREE_GRACE + Duration::from_nanos(tenancy.lease().as_nanos());
         let (why, grace) = match local.state {
             LocalState::Held if local.stalled && local.check == CheckState::Failed => {
                 return Some(("holds it, but its `before-acquire` check fails".to_owned(), FREE_GRACE));
             }
             LocalState::Held if local.stalled => ("holds it, but waits to start it", FREE_GRACE),
-            LocalState::Held | LocalState::Resuming => return None,
-            LocalState::Stopping if self.services.catching_up.contains(name) => return None,
-            _ if local.drill => ("has stopped it in a drill", failover),
-            LocalState::Stopped if !self.prospects.has_quorum => {
+            LocalState::Stopped if !self.prospects.has_quorum && !local.drill => {
                 return Some(("has fenced it, and reaches no quorum".to_owned(), FREE_GRACE));
             }
-            LocalState::Stopping | LocalState::Fencing | LocalState::Stopped => {
-                ("is still giving it up", failover)
-            }
-            LocalState::Idle | LocalState::Asking | LocalState::Arming => {
-                ("has its lease, but has not started it", failover)
-            }
+            // This is an outage once it takes longer than a failover would.
+            LocalState::Idle | LocalState::Asking => (
+                "has its lease, but has not started it",
+                FREE_GRACE + Duration::from_nanos(tenancy.lease().as_nanos()),
+            ),
+            // The other members see a start and a stop in the state of the service.
+            _ => return None,
         };
         Some((format!("{why}; run `sitegate explain {name}`"), grace))
     }

@@ -166,9 +166,15 @@ impl SitePump {
         self.planned.next_timeout()
     }
 
-    /// The services that still run because they wait for replicas.
-    pub fn catching_up(&self) -> impl Iterator<Item = &TicketName> {
-        self.planned.catching_up()
+    /// Whether any ticket is in maintenance, so that a stop may be deferred.
+    #[must_use]
+    pub fn may_defer_stops(&self) -> bool {
+        self.planned.has_maintenance()
+    }
+
+    /// The services that still run because their stop waits for replicas, or for the end of a maintenance.
+    pub fn awaiting_stop(&self) -> impl Iterator<Item = &TicketName> {
+        self.planned.awaiting_stop()
     }
 
     fn follow_planned(&mut self) {

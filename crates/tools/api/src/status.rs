@@ -386,6 +386,8 @@ open_enum! {
         Starting = "starting",
         /// The service has started, and its `status`, if it has one, succeeds.
         Running = "running",
+        /// The holder is draining, stopping or fencing the service.
+        Stopping = "stopping",
         /// The service has failed to start, or has died.
         Down = "down",
     }

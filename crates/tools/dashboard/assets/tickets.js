@@ -39,7 +39,7 @@ export function condition(ticket, status) {
   if (isStranded(ticket, status)) return [tone, "Holder unreachable"];
   if (!holder || has("ticket-not-running")) return [tone, "Not running"];
   if (service === "down") return [tone, "Service down"];
-  if (holder === status.member && ["stopping", "fencing", "stopped"].includes(local?.state ?? "")) return ["busy", "Stopping"];
+  if (service === "stopping") return ["busy", "Stopping"];
   if (service === "starting") return ["busy", "Starting"];
   if (service !== "running") return [tone, "In doubt"];
   return [tone, ticket.condition === "down" ? "Group is down" : ticket.condition === "unknown" ? "Group in doubt" : "Running"];

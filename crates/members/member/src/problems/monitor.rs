@@ -377,7 +377,7 @@ impl Memory {
             let findings = &inputs.site.findings;
             let symptoms = of_findings(findings, inputs.snapshot.view.me);
             let mut services = OwnServices::of(findings, inputs.open_starts.clone());
-            services.catching_up.clone_from(&inputs.site.catching_up);
+            services.awaiting_stop.clone_from(&inputs.site.awaiting_stop);
             self.site = (Arc::clone(&inputs.site), Arc::new(services), symptoms);
         }
         let has_expired = self.survey.next_expiry.is_some_and(|expiry| expiry.0 <= inputs.unix_ms);

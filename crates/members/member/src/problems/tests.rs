@@ -582,10 +582,7 @@ fn a_standby_gets_time_to_catch_up_only_in_a_hand_over() {
         ];
         world.put(&TicketView { attributes, ..held(example::tenancy()) });
         world.nodes[PARIS].change_local(|local| local.state = state);
-        assert_eq!(
-            [world.after(quiet_s)[PARIS].as_str(), &world.after(2)[PARIS]],
-            ["", "no-failover-target"]
-        );
+        assert_eq!([quiet_s, 2].map(|s| world.after(s)[PARIS].contains("no-failover-target")), [false, true]);
     }
 }
 
@@ -635,23 +632,30 @@ fn thousands_of_failing_tickets_make_a_short_list_and_a_small_report() {
 
 #[test]
 fn a_lease_whose_service_is_stopped_does_not_count_as_running() {
-    for (state, stalled, lease, why) in [
-        (LocalState::Stopped, false, 105, "is still giving it up"),
-        (LocalState::Stopping, false, 105, "is still giving it up"),
-        (LocalState::Held, true, 0, "waits to start it"),
+    for (state, stalled, quiet_s, why) in [
+        (LocalState::Stopping, false, 11, "db is stopping at paris"),
+        (LocalState::Fencing, false, 11, "db is stopping at paris"),
+        (LocalState::Stopped, false, 11, "db is stopping at paris"),
+        (LocalState::Arming, false, 11, "db is starting at paris"),
+        (LocalState::Held, true, 3, "paris holds it, but waits to start it"),
     ] {
         let mut world = World::new();
         world.nodes[PARIS].change_local(|local| (local.state, local.stalled) = (state, stalled));
-        assert_eq!(world.after(lease + 3), [""; 3]);
-        assert_eq!(world.after(5), ["ticket-not-running"; 3]);
+        assert_eq!(world.after(quiet_s), [""; 3], "{state:?}");
+        assert_eq!(world.after(4), ["ticket-not-running"; 3], "{state:?}");
         let problem = world.problem(TIEBREAK, &ProblemId::TicketNotRunning);
-        assert!(problem.text.contains(why) && problem.member.as_deref() == Some("paris"), "{problem:?}");
+        assert!(problem.text.contains(why), "{problem:?}");
     }
+}
+
+#[test]
+fn a_stop_that_waits_is_no_outage() {
     let mut world = World::new();
-    world.nodes[PARIS].change_local(|local| local.state = LocalState::Arming);
-    assert_eq!(world.after(14), ["ticket-not-running"; 3]);
-    world.after(100);
-    assert!(world.problem(TIEBREAK, &ProblemId::TicketNotRunning).text.contains("has not started it"));
+    world.nodes[PARIS].site =
+        Arc::new(SiteFacts { awaiting_stop: [db()].into(), ..(*world.nodes[PARIS].site).clone() });
+    world.nodes[PARIS].change_local(|local| local.state = LocalState::Stopping);
+    assert_eq!(world.after(60), [""; 3]);
+    assert_eq!(world.service(LYON), Some(ServiceState::Running));
 }
 
 #[test]

@@ -26,8 +26,8 @@ pub struct SiteFacts {
     pub resetting: BTreeMap<TicketName, Arc<str>>,
     /// The tickets that catch up before a hand-over.
     pub replicas: BTreeSet<TicketName>,
-    /// The tickets that are being given up, and keep running until their group's replicas have caught up.
-    pub catching_up: BTreeSet<TicketName>,
+    /// The tickets that are being given up, and keep running until replicas have caught up or a maintenance has ended.
+    pub awaiting_stop: BTreeSet<TicketName>,
     /// The names of the cluster's nodes that keep deadlines; empty if this is the only node.
     pub nodes: Vec<String>,
     /// The name of this node.

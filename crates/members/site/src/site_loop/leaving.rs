@@ -48,7 +48,7 @@ impl SiteLoop {
         let catches_up = !replicas.is_empty();
         self.pump.leave(now().boot, Leaving { services, replicas, request });
         if catches_up {
-            self.publish_catching_up();
+            self.publish_awaiting_stop();
         }
     }
 
@@ -99,11 +99,11 @@ impl SiteLoop {
         }
     }
 
-    pub(super) fn publish_catching_up(&self) {
-        let (facts, catching_up) =
-            (self.port.shared.site(), BTreeSet::from_iter(self.pump.catching_up().cloned()));
-        if facts.catching_up != catching_up {
-            self.port.shared.set_site(SiteFacts { catching_up, ..(*facts).clone() });
+    pub(super) fn publish_awaiting_stop(&self) {
+        let (facts, awaiting_stop) =
+            (self.port.shared.site(), BTreeSet::from_iter(self.pump.awaiting_stop().cloned()));
+        if facts.awaiting_stop != awaiting_stop {
+            self.port.shared.set_site(SiteFacts { awaiting_stop, ..(*facts).clone() });
         }
     }
 

@@ -165,8 +165,15 @@ impl PlannedStops {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    pub(super) fn catching_up(&self) -> impl Iterator<Item = &TicketName> {
-        self.stops.iter().filter(|(_, it)| matches!(it.state, State::CatchingUp { .. })).map(|(name, _)| name)
+    pub(super) fn has_maintenance(&self) -> bool {
+        !self.maintenance.is_empty()
+    }
+
+    pub(super) fn awaiting_stop(&self) -> impl Iterator<Item = &TicketName> {
+        self.stops
+            .iter()
+            .filter(|(_, it)| matches!(it.state, State::CatchingUp { .. } | State::Deferred))
+            .map(|(name, _)| name)
     }
 
     pub(super) fn leave(&mut self, now: Boot, Leaving { mut services, mut replicas, request }: Leaving) {
