@@ -2,7 +2,7 @@
 # A node of a real cluster, from inside its namespaces (pacemaker_node.py): corosync and Pacemaker on copies of /etc, /usr and /var that
 # vanish with it. Ready when DIRECTORY/ready exists.
 #
-#   node.sh NAME DIRECTORY       without DIRECTORY/corosync.conf: no cluster
+#   node.sh NAME DIRECTORY       without DIRECTORY/files: no cluster
 set -euo pipefail
 name=$1 directory=$2
 lab=$(cd "$(dirname "$0")" && pwd)
@@ -25,17 +25,15 @@ chmod 750 /run/crm
 ln -sfn /run /var/run
 hostname "$name"
 if id postgres >/dev/null 2>&1; then install -d -o postgres -g postgres /run/postgresql; fi
-cp "$lab/ocf_writer.sh" /usr/lib/ocf/resource.d/lab/Writer
-cp "$lab/fence_lab.sh" /usr/sbin/fence_lab
 cp "$lab/../../conf/pacemaker/site" /usr/lib/ocf/resource.d/sitegate/site
 install -D "$lab/node_systemctl.sh" /run/for-deputy/systemctl
-if [ ! -e "$directory/corosync.conf" ]; then
+if [ ! -e "$directory/files" ]; then
     # An arbitrator.
     touch "$directory/ready"
     sleep infinity &
     wait
 fi
-cp "$directory/corosync.conf" /etc/corosync/
+cp -r "$directory"/files/{etc,usr} /
 corosync
 PCMK_logfile="$directory/pacemaker.log" pacemakerd >"$directory/pacemakerd.log" 2>&1 &
 until crm_mon -1 2>/dev/null | grep -q Online:; do sleep 1; done

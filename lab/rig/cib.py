@@ -26,12 +26,21 @@ def delay(name: str, start_s: int, stop_s: int) -> str:
     return primitive(name, "heartbeat:Delay", {"startdelay": start_s, "stopdelay": stop_s, "mondelay": 0})
 
 
-def constraints(resource: str, role: str, policy: str) -> str:
+def when_ready(resource: str) -> str:
+    """The resource starts only on nodes that keep the deadlines."""
     return (
-        f'<rsc_ticket id="{resource}-needs-db" ticket="db" rsc="{resource}" rsc-role="{role}" loss-policy="{policy}"/>'
         f'<rsc_location id="{resource}-ready" rsc="{resource}"><rule id="{resource}-unready" score="-INFINITY">'
         f'<expression id="{resource}-unset" attribute="sitegate-ready" operation="not_defined"/></rule></rsc_location>'
     )
+
+
+def constraints(resource: str, role: str, policy: str) -> str:
+    gate = f'<rsc_ticket id="{resource}-needs-db" ticket="db" rsc="{resource}" rsc-role="{role}" loss-policy="{policy}"/>'
+    return gate + when_ready(resource)
+
+
+def fence_device(name: str, parameters: Mapping[str, object]) -> str:
+    return f'<primitive id="{name}" class="stonith" type="fence_lab">{pairs("instance_attributes", name, parameters)}</primitive>'
 
 
 def writer(name: str, ticket: str, site: str, roles: tuple[str, ...] = ("Started",), timeout_s: int = 180) -> str:
@@ -72,13 +81,12 @@ def cib(site: str, slow_s: int) -> str:
 
 
 def with_stonith(resources: str, gates: str) -> str:
-    parameters = pairs("instance_attributes", "fence", {"pcmk_host_check": "none"})
+    device = fence_device("fence", {"pcmk_host_check": "none"})
     # On a busy machine, Pacemaker would run one action at a time.
     properties = pairs("cluster_property_set", "options", {"dc-deadtime": "5s", "load-threshold": "10000%"})
     return (
         '<cib validate-with="pacemaker-3.7" admin_epoch="0" epoch="1" num_updates="0"><configuration>'
-        f'<crm_config>{properties}</crm_config><nodes/><resources><primitive id="fence" class="stonith" type="fence_lab">{parameters}'
-        f"</primitive>{resources}</resources><constraints>{gates}</constraints>"
+        f"<crm_config>{properties}</crm_config><nodes/><resources>{device}{resources}</resources><constraints>{gates}</constraints>"
         f"<rsc_defaults>{pairs('meta_attributes', 'defaults', {'resource-stickiness': 100})}</rsc_defaults></configuration><status/></cib>"
     )
 

@@ -1,9 +1,9 @@
-"""Makes Pacemaker clusters of the lab's machines."""
+"""Makes clusters of the lab's machines: hosts with systemd, light nodes and virtual machines."""
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from lab import GUEST
 from lab.rig.hosts import PATIENCE_S, Host, HostsLab
@@ -21,17 +21,32 @@ class Node(Protocol):
     place: int
 
 
-def corosync_conf(
-    name: str, nodes: Sequence[Node], token_ms: int = TOKEN_MS, waits_for_all: bool = True, address_of: Callable[[Node], str] | None = None
-) -> str:
-    """For hosts with systemd, light nodes and virtual machines. A node's `place` is its id."""
-    ring = address_of or (lambda node: address(node.place))
-    listed = "".join(f"node {{\nname: {node.name}\nnodeid: {node.place}\nring0_addr: {ring(node)}\n}}\n" for node in nodes)
+class File(NamedTuple):
+    path: str
+    text: str
+    mode: int
+
+
+def corosync_conf(name: str, nodes: Sequence[Node], token_ms: int = TOKEN_MS, waits_for_all: bool = True, more: str = "") -> str:
+    """A node's `place` is its id, and gives its address unless it has a `ring`."""
+    rings = {node.name: getattr(node, "ring", None) or address(node.place) for node in nodes}
+    listed = "".join(f"node {{\nname: {node.name}\nnodeid: {node.place}\nring0_addr: {rings[node.name]}\n}}\n" for node in nodes)
     quorum = f"two_node: {int(len(nodes) == 2)}\n" + "wait_for_all: 0\n" * (not waits_for_all)
     return (
         f"totem {{\nversion: 2\ncluster_name: {name}\ntransport: knet\ntoken: {token_ms}\ncrypto_cipher: none\ncrypto_hash: none\n}}\n"
-        f"quorum {{\nprovider: corosync_votequorum\n{quorum}}}\nnodelist {{\n{listed}}}\n"
+        f"quorum {{\nprovider: corosync_votequorum\n{quorum}}}\nnodelist {{\n{listed}}}\n{more}"
     )
+
+
+def files(conf: str) -> list[File]:
+    """What each node of a cluster with this corosync.conf has."""
+    agents = {WRITER_AGENT: "ocf_writer.sh", "/usr/sbin/fence_lab": "fence_lab.sh"}
+    return [File(CONFIGURATION, conf, 0o644), *(File(path, (GUEST / name).read_text(), 0o755) for path, name in agents.items())]
+
+
+def online(names: Iterable[str]) -> str:
+    """The line of `crm_mon` once these nodes have joined."""
+    return f"Online: [ {' '.join(names)} ]"
 
 
 def put(node: Host, path: str, text: str, mode: int = 0o644) -> None:
@@ -44,9 +59,8 @@ def put(node: Host, path: str, text: str, mode: int = 0o644) -> None:
 
 def furnish(node: Host, name: str, nodes: Sequence[Host], cib: str = "") -> None:
     """Gives `node` what it needs in the cluster `name` of these `nodes`. `start` loads the `cib`."""
-    put(node, CONFIGURATION, corosync_conf(name, nodes))
-    put(node, WRITER_AGENT, (GUEST / "ocf_writer.sh").read_text(), 0o755)
-    put(node, "/usr/sbin/fence_lab", (GUEST / "fence_lab.sh").read_text(), 0o755)
+    for file in files(corosync_conf(name, nodes)):
+        put(node, *file)
     put(node, "/root/cib.xml", cib)
 
 
@@ -60,16 +74,18 @@ def start(*clusters: Sequence[Host]) -> None:
 
 
 def expect_online(nodes: Sequence[Host]) -> None:
-    line = f"Online: [ {' '.join(node.name for node in nodes)} ]"
+    line = online(node.name for node in nodes)
     until(line, lambda: all(line in node.out("crm_mon", "-1", check=False) for node in nodes), 2 * PATIENCE_S)
 
 
-def serve_fences(shared: Path, power_off: Callable[[str], None]) -> None:
-    """The power switch behind `fence_lab`. Runs in a thread until the lab ends."""
-    (shared / "fence").mkdir()
+def serve_fences(shared: Path, power_off: Callable[[str], None], boot: Callable[[str], None] | None = None) -> None:
+    """The power switch behind `fence_lab`. Runs in a thread until the lab ends. Without `boot`, a node stays off."""
+    (shared / "fence").mkdir(exist_ok=True)
     while True:
         for asked in (shared / "fence").iterdir():
-            if asked.read_text().strip():
+            if action := asked.read_text().strip():
                 power_off(asked.name)
                 asked.unlink()
-        time.sleep(0.1)
+                if boot and action == "reboot":
+                    boot(asked.name)
+        time.sleep(0.05)

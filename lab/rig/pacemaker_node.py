@@ -8,7 +8,7 @@ import time
 import xml.etree.ElementTree as ElementTree
 
 from lab import GUEST
-from lab.rig.cluster import corosync_conf
+from lab.rig.cluster import corosync_conf, files
 from lab.rig.machine import until
 
 BOOT_S_MAX = 90
@@ -31,7 +31,11 @@ class PacemakerNode:
         self.directory.mkdir(parents=True)
         if cluster:
             logging = f"logging {{\nto_logfile: yes\nlogfile: {self.directory}/corosync.log\nto_syslog: no\n}}\n"
-            (self.directory / "corosync.conf").write_text(corosync_conf(self.site, cluster, 1000, waits_for_all=False) + logging)
+            for file in files(corosync_conf(self.site, cluster, 1000, waits_for_all=False, more=logging)):
+                path = self.directory / f"files{file.path}"
+                path.parent.mkdir(parents=True, exist_ok=True)
+                path.write_text(file.text)
+                path.chmod(file.mode)
         with open(self.directory / "node.log", "ab") as log:
             self.outer = subprocess.Popen(
                 [*self.network.enter(self.place), "unshare", "--mount", "--ipc", "--uts", "--pid", "--fork", "--kill-child",

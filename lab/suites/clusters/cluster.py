@@ -22,19 +22,24 @@ from lab.suites.vm.image import output
 ADDRESSES = {"a": "192.0.2.1", "b": "192.0.2.2", "c": "192.0.2.3", "tiebreak": "192.0.2.9"}
 # They differ from the ids of the members, so that an agent that confuses the two fences the wrong node.
 COROSYNC_IDS = {"a": 2, "b": 1, "c": 3}
+# A line on the guest's terminal has at most 4095 characters.
+PIECE_BYTES = 2400
 PREPARE = """ip link set lo up; ip address add {address}/24 dev eth0; ip link set eth0 up; hostname {name}
 mkdir -p /dev/shm /usr/sbin /var/log /var/lib/corosync; ln -s /run /var/run; echo root:x:0:0::/:/bin/sh >/etc/passwd
 ln -s /usr/bin/sitegate /usr/sbin/fence_sitegate; ln -s /usr/bin/corosync-cmapctl /usr/sbin/"""
 
 
-def corosync_conf(names: list[str]) -> str:
-    nodes = [SimpleNamespace(name=name, place=COROSYNC_IDS[name]) for name in names]
-    shared = cluster.corosync_conf("lab", nodes, address_of=lambda node: ADDRESSES[node.name])
-    return shared.replace("quorum {\n", "quorum {\nwait_for_all: 1\n") + "system {\nsched_rr: no\n}\nlogging {\nto_syslog: no\n}\n"
+def furnish(guest: Guest, names: list[str]) -> None:
+    nodes = [SimpleNamespace(name=name, place=COROSYNC_IDS[name], ring=ADDRESSES[name]) for name in names]
+    conf = cluster.corosync_conf("lab", nodes, more="system {\nsched_rr: no\n}\nlogging {\nto_syslog: no\n}\n")
+    for file in cluster.files(replaced(conf, "quorum {\n", "quorum {\nwait_for_all: 1\n")):
+        put(guest, file.path, file.text.encode(), f"{file.mode:o}")
 
 
 def put(guest: Guest, path: str, data: bytes, mode: str = "644") -> None:
-    guest.run(f"mkdir -p {Path(path).parent}; echo {base64.b64encode(data).decode()} | base64 -d >{path}; chmod {mode} {path}")
+    guest.run(f"mkdir -p {Path(path).parent}; : >{path}; chmod {mode} {path}")
+    for start in range(0, len(data), PIECE_BYTES):
+        guest.run(f"echo {base64.b64encode(data[start : start + PIECE_BYTES]).decode()} | base64 -d >>{path}")
 
 
 class Cluster:
@@ -105,10 +110,9 @@ class Cluster:
         guest = self.guests[name]
         guest.boot()
         guest.run(f"{PREPARE.format(name=name, address=ADDRESSES[name])}; {self.software.prepare}".replace("\n", "; "))
-        files = {f"sitegate/{file}": text for file, text in self.files_of(name).items()}
-        files["corosync/corosync.conf"] = corosync_conf(list(self.guests))
-        for path, text in files.items():
-            put(guest, f"/etc/{path}", text.encode())
+        furnish(guest, list(self.guests))
+        for path, text in self.files_of(name).items():
+            put(guest, f"/etc/sitegate/{path}", text.encode())
         for file in (self.desk / "pki" / name).iterdir():
             put(guest, f"/etc/sitegate/pki/{file.name}", file.read_bytes(), "600")
         for path, text in {**self.software.files, "/usr/bin/systemctl": (GUEST / "vm_systemctl.sh").read_text()}.items():

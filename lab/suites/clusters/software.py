@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from lab import GUEST
+from lab.rig import cluster
 from lab.suites.vm import image
 from lab.suites.vm.guest import Guest, wait_for
 
@@ -68,8 +69,8 @@ def pacemaker_initramfs(programs: list[Path], target: Path) -> None:
 
 
 def gather_pacemaker(guests: list[Guest]) -> None:
-    first, names = guests[0], " ".join(guest.directory.name for guest in guests)
-    until_true(first, "Pacemaker", f"sleep 2; crm_mon -1 | grep -qF 'Online: [ {names} ]'")
+    first, line = guests[0], cluster.online(guest.directory.name for guest in guests)
+    until_true(first, "Pacemaker", f"sleep 2; crm_mon -1 | grep -qF '{line}'")
     first.run("cibadmin --query --scope resources | grep -q gate || cibadmin --modify --scope configuration --xml-file /etc/cib.xml")
     until_true(first, "the fence device", "crm_mon -1 | grep -q 'gate.*Started'")
 

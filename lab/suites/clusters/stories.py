@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from lab.suites.clusters.cluster import ADDRESSES, Cluster, corosync_conf, put
+from lab.suites.clusters.cluster import ADDRESSES, Cluster, furnish
 from lab.suites.vm.guest import expect, wait_for
 
 LINK_CUTS = 5
@@ -84,7 +84,7 @@ def third_node(cluster: Cluster) -> str:
     (cluster.desk / "formation.toml").write_text(cluster.gate("config", "show") + f'\n[ticket."node/c"]\nonly = "c"\n{lease}\n')
     cluster.gate("config", "apply", "formation.toml")
     for name in "ab":
-        put(cluster.guests[name], "/etc/corosync/corosync.conf", corosync_conf(list("abc")).encode())
+        furnish(cluster.guests[name], list("abc"))
     cluster.guests["a"].run("corosync-cfgtool -R")
     cluster.gate("grant", "node/c", "--site", "c")
     cluster.settle()

@@ -14,6 +14,7 @@ from pathlib import Path
 from lab import GUEST, ROOT
 from lab.judge import checker
 from lab.judge.history import Log, Tail, read_events, read_writes
+from lab.rig import cluster
 from lab.rig.machine import until
 from lab.rig.network import Network, address
 from lab.rig.pacemaker_node import PacemakerNode
@@ -96,21 +97,15 @@ class ManualLab:
         shutil.copytree(ROOT / "conf", self.shared / "desk/conf")
         for node in self.nodes.values():
             node.boot(self.disks, self.shared)
-        threading.Thread(target=self.cut_power, daemon=True).start()
+        threading.Thread(target=cluster.serve_fences, args=(self.shared, self.cut_power, self.boot_node), daemon=True).start()
 
-    def cut_power(self):
-        """For `fence_lab`."""
-        while True:
-            for asked in (self.shared / "fence").iterdir():
-                node, action = self.nodes[asked.name], asked.read_text().strip()
-                if action:
-                    self.log("fenced", node=node.name, action=action)
-                    if node.init:
-                        node.power_off()
-                    asked.unlink()
-                    if action == "reboot":
-                        node.boot(self.disks, self.shared)
-            time.sleep(0.05)
+    def cut_power(self, name):
+        self.log("fenced", node=name)
+        if self.nodes[name].init:
+            self.nodes[name].power_off()
+
+    def boot_node(self, name):
+        self.nodes[name].boot(self.disks, self.shared)
 
     def make_clusters(self):
         """What the page takes for granted: two clusters that work, each with what the ticket is to gate."""

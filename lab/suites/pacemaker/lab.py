@@ -12,7 +12,7 @@ from types import SimpleNamespace
 from lab import GUEST
 from lab.judge import checker
 from lab.judge.history import Log, Tail, read_events, read_writes, writers_of
-from lab.rig import scene
+from lab.rig import cib, cluster, scene
 from lab.rig.machine import until
 from lab.rig.network import Network, address, run as must
 from lab.rig.pacemaker_node import PacemakerNode
@@ -57,6 +57,7 @@ class PacemakerLab:
         self.level_s = LEVEL_MANY_S if options.beside else LEVEL_S
         self.times, self.bound_s = options.times, options.times.failover_s(2) + self.level_s
         threading.Thread(target=self.cut_power, daemon=True).start()
+        threading.Thread(target=cluster.serve_fences, args=(ground, self.fence_node), daemon=True).start()
 
     def program(self, name):
         return str(self.options.programs / name)
@@ -206,17 +207,13 @@ class PacemakerLab:
     def ready_rule(self, site):
         """What the ticket gates starts only on nodes that keep the deadlines."""
         what = "c_db" if self.options.promotable else "g_db" if self.options.postgresql else RESOURCE
-        return (f'<rsc_location id="l" rsc="{what}"><rule id="l-r" score="-INFINITY">'
-                '<expression id="l-e" attribute="sitegate-ready" operation="not_defined"/></rule></rsc_location>') if self.is_cluster(site) else ""
+        return cib.when_ready(what) if self.is_cluster(site) else ""
 
     def use_stonith(self, site, on=True):
         """Nodes of the site can have each other's power cut. They do not do so at the same time."""
         seat, nodes = self.seat(site), [node.name for node in self.clusters[site]]
-        (self.ground / "fence").mkdir(exist_ok=True)
         parameters = {"directory": self.ground / "fence", "pcmk_host_list": " ".join(nodes), "pcmk_delay_base": f"{nodes[0]}:0s;{nodes[1]}:3s"}
-        pairs = "".join(f'<nvpair id="f-{name}" name="{name}" value="{value}"/>' for name, value in parameters.items())
-        seat.must("cibadmin", "--modify", "--allow-create", "--scope", "resources", "--xml-text", (
-            f'<resources><primitive id="r_fence" class="stonith" type="fence_lab"><instance_attributes id="f">{pairs}</instance_attributes></primitive></resources>'))
+        seat.must("cibadmin", "--modify", "--allow-create", "--scope", "resources", "--xml-text", f'<resources>{cib.fence_device("r_fence", parameters)}</resources>')
         seat.must("crm_attribute", "--type", "crm_config", "--name", "stonith-enabled", "--update", str(on).lower())
         if on:
             until("nodes can be fenced", lambda: "r_fence\t(stonith:fence_lab):\t Started" in seat.must("crm_mon", "-1"), COMMAND_S_MAX)
@@ -284,15 +281,13 @@ class PacemakerLab:
             self.log("processes", writers=writers_of(str(self.writes)))
             time.sleep(0.1)
 
+    def fence_node(self, name):
+        self.log("fenced by its cluster", node=name)
+        next(node for node in self.nodes() if node.name == name).power_off()
+
     def cut_power(self):
-        """For `last_resort.sh` and `fence_lab.sh`."""
+        """For `last_resort.sh`."""
         while True:
-            for node in self.nodes():
-                asked = self.ground / "fence" / node.name
-                if asked.exists():
-                    self.log("fenced by its cluster", node=node.name)
-                    node.power_off()
-                    asked.unlink()
             for site, nodes in self.clusters.items():
                 asked = self.ground / nodes[0].name / "last-resort"
                 if asked.exists():
