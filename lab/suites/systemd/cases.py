@@ -43,6 +43,8 @@ class Case:
     package: str = ""
     # The first try of the plan runs out of time, and a later one succeeds.
     slow: bool = False
+    # Whether the receipt comes while killed processes are still exiting.
+    exits: bool = False
     # Shell commands while the ticket is held, each with how the monitor must then describe the outage; with nothing, it must end.
     monitored: tuple[tuple[str, str], ...] = ()
 
@@ -61,6 +63,7 @@ CRASH = "systemctl kill --kill-who=main -s KILL {name}; " + FAILED
 DISK = "[Mount]\nWhat=/run/{name}.img\nOptions=loop\nWhere=/{name}\n"
 MAKE_DISK = "truncate -s 8M /run/{name}.img; mkfs.ext4 -q /run/{name}.img"
 USES_DISK = {"{name}.service": "[Unit]\nRequiresMountsFor=/{name}\n[Service]\nExecStart={daemon}\n"}
+IS_LARGE = "until test -e /run/{name}.large; do sleep 0.1; done"
 FORGET = "systemctl reset-failed {name}; systemctl daemon-reload"
 MOUNT = "[Mount]\nWhat=tmpfs\nType=tmpfs\nWhere=/{name}\n"
 WRITER = "cd /{name} && (setsid sleep 100000 >/dev/null 2>&1 & echo $! >/run/{name}.pid)"
@@ -103,6 +106,8 @@ PROVEN = [
     Case("stop-after-daemon", {**ADDRESS, "{name}-db.service": "[Unit]\nAfter={name}.service\n" + BOUND + PLAIN + JOIN}),
     Case("stop-may-fail", service(ONESHOT + f"ExecStop=-/bin/false\nExecStop={SLOWLY}\n")),
     Case("slow-stop", service(ONESHOT + "ExecStop=/bin/sh -c 'sleep 4.5; {delete}'\n"), slow=True),
+    Case("exiting", service("ExecStart=/usr/sbin/lab-large {name} /dev/null\n"), held=IS_LARGE, within_s=1, exits=True),
+    Case("exiting-device", service("ExecStart=/usr/sbin/lab-large {name} /dev/loop-control\n"), held=IS_LARGE, within_s=1, slow=True),
     Case("starting", service(ONESHOT + f"ExecStart=/bin/sleep 1\nExecStop={SLOWLY}\n"), starts=False),
     Case("reloading", service(ONESHOT + f"ExecReload=/bin/sleep 1\nExecStop={SLOWLY}\n"), held="systemctl reload --no-block {name}"),
     Case("socket", {

@@ -31,6 +31,16 @@ FAILOVER = "failover"
 NAMES = [FAILOVER, *(case.name for case in CASES)]
 # Ignores SIGTERM, and is found by its argument.
 DAEMON = '#!/bin/bash\ntrap "" TERM\nexec -a "daemon-$1" sleep 100000\n'
+# Opens a file, and maps a little memory so often that the kernel needs seconds to unmap it.
+LARGE = """#!/bin/bash
+exec -a "daemon-$1" python3 -c '
+import mmap, os, sys, time
+opened, memory = os.open(sys.argv[2], os.O_RDWR), os.memfd_create("large")
+os.write(memory, bytes(1 << 28))
+maps = [mmap.mmap(memory, 0, mmap.MAP_SHARED | mmap.MAP_POPULATE) for _ in range(900)]
+open("/run/" + sys.argv[1] + ".large", "w").close()
+time.sleep(100000)' "$@"
+"""
 # How many machines share the cases.
 BENCHES = 2
 Json = dict[str, Any]
@@ -66,6 +76,7 @@ class Ticket:
     def install(self, last_level: str = "") -> str:
         """Writes its units, and returns its part of fenced.toml."""
         self.machine.put("/usr/sbin/lab-daemon", DAEMON, 0o755)
+        self.machine.put("/usr/sbin/lab-large", LARGE, 0o755)
         for name, text in self.case.units.items():
             self.machine.put(f"/usr/lib/systemd/system/{self.fill(name)}", self.fill(text))
         hook = f'{{ unit = "{self.unit}", within = "{30 if self.case.package else 4}s" }}'
@@ -128,6 +139,7 @@ def outcome(ticket: Ticket, client: Client) -> str:
         return str(said["why"])
     left = ticket.left()
     expect(not left, f"a receipt was given while {' and '.join(left)} remained: {said['proof']['what']}")
+    expect(("exiting" in said["proof"]["what"].partition(": ")[2]) == ticket.case.exits, f"the receipt says: {said['proof']['what']}")
     kept = ticket.machine.run("test", "-e", f"/run/sitegate/tickets/{ticket.name}.env", check=False).returncode == 0
     expect(not kept, "a receipt was given, and the ticket's file still lets units start")
     return ""

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
@@ -69,6 +69,8 @@ pub struct Containment {
     joined: Joined,
     adopted: Joined,
     sweeper: Sweeper,
+    /// The processes that the kills of each resource have left exiting.
+    exiting: Arc<Mutex<BTreeMap<Name, BTreeSet<Process>>>>,
     of_plans: Arc<Starter>,
     of_others: Arc<Starter>,
     striker: Arc<Striker>,
@@ -136,7 +138,20 @@ impl Containment {
         let joined = Joined::load(runtime_dir);
         let adopted = Joined::load_adopted(runtime_dir);
         let keeper = OWN_PROGRAM.into();
-        Ok(Self { id, parent, parents, joined, adopted, sweeper, of_plans, of_others, striker, keeper })
+        let exiting = Arc::default();
+        Ok(Self {
+            id,
+            parent,
+            parents,
+            joined,
+            adopted,
+            sweeper,
+            exiting,
+            of_plans,
+            of_others,
+            striker,
+            keeper,
+        })
     }
 
     /// Uses this program as the keeper, for a process whose own executable is none.
@@ -248,7 +263,22 @@ impl Containment {
             swept.and_then(|swept| struck.map(|()| swept).map_err(|()| NotSwept(STRIKING.to_owned())))?;
         self.joined.forget(resource, &joined);
         self.adopted.forget(resource, &adopted);
+        if !swept.exiting.is_empty() {
+            let mut all = self.exiting.lock().unwrap_or_else(PoisonError::into_inner);
+            let exiting = all.entry(resource.clone()).or_default();
+            exiting.retain(|it| process::stat(it.pid).is_some_and(|now| now.process == *it));
+            exiting.extend(&swept.exiting);
+        }
         Ok(swept)
+    }
+
+    /// Waits until the resource's killed processes are gone, and with them their ports and locks.
+    pub(crate) async fn await_exits(&self, resource: &Name) {
+        let exiting = self.exiting.lock().unwrap_or_else(PoisonError::into_inner).get(resource).cloned();
+        for process in exiting.into_iter().flatten() {
+            // Without a descriptor to wait on, the start finds out for itself.
+            drop(process::ended(process).await);
+        }
     }
 
     /// Kills all of a resource that stays armed. Unlike [`kill`](Self::kill), it leaves the strike at the
@@ -282,7 +312,7 @@ impl Containment {
             return Err(NotSwept(STARTING.to_owned()));
         }
         let again = kill(left).await?;
-        Ok(Swept { processes: swept.processes + again.processes })
+        Ok(Swept { processes: swept.processes + again.processes, exiting: &swept.exiting | &again.exiting })
     }
 
     fn being_started(&self, resource: &Name) -> [Option<u64>; 2] {

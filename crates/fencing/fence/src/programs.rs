@@ -87,7 +87,13 @@ impl Programs {
             // The processes of an earlier run are killed before this run begins, so that the kill cannot hit
             // this one.
             _place = tokio::select! {
-                place = self.places.take(&run.resource, &role) => Some(place),
+                place = async {
+                    if run.role.stays() {
+                        // After that time, the kill below names what is left.
+                        drop(timeout(run.within, self.containment.await_exits(&run.resource)).await);
+                    }
+                    self.places.take(&run.resource, &role).await
+                } => Some(place),
                 _ = &mut cancel => return Err(ProgramError::NotContained(StartError::GivenUp.into())),
             };
             // Processes that an earlier run has left in this role, perhaps under an earlier daemon, must not

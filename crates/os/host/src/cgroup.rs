@@ -11,6 +11,9 @@ use rustix::fs::{Access, Mode, OFlags, open};
 use rustix::io::retry_on_intr;
 use rustix::thread::gettid;
 
+use crate::harmless::is_harmless;
+use crate::process::{self, Process, Stat};
+
 /// A control group, which may not exist yet.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cgroup {
@@ -139,6 +142,22 @@ impl Cgroup {
             .filter_map(|pid| pid.parse().ok())
             .chain(self.below().flat_map(|group| group.pids()))
             .collect()
+    }
+
+    /// The processes in it and below, if there are some and all of them are [harmless](is_harmless). It reads all of /proc.
+    #[must_use]
+    pub fn only_harmless(&self) -> Option<Vec<Process>> {
+        if !self.pids().into_iter().all(is_harmless) {
+            return None;
+        }
+        // Some kernels do not list a process that is exiting, although it still populates its group.
+        let is_inside = |pid| {
+            let own = fs::read(format!("/proc/{pid}/cgroup")).ok().and_then(|text| own_path(&text));
+            own.and_then(|path| Self::of(&path)).is_some_and(|group| group.path.starts_with(&self.path))
+        };
+        let all = process::all().ok()?.into_iter().filter(Stat::alive).map(|stat| stat.process);
+        let exiting = Vec::from_iter(all.filter(|it| process::is_exiting(it.pid) && is_inside(it.pid)));
+        (!exiting.is_empty() && exiting.iter().all(|it| is_harmless(it.pid))).then_some(exiting)
     }
 
     fn below(&self) -> impl Iterator<Item = Self> {

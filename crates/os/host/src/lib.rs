@@ -9,6 +9,7 @@ pub mod diagnostic;
 pub mod durable;
 pub mod few;
 pub mod format;
+pub mod harmless;
 pub mod input;
 pub mod instance;
 pub mod journald;

@@ -178,7 +178,7 @@ pub fn name(pid: i32) -> String {
     String::from_utf8_lossy(OsStr::from_bytes(comm.trim_ascii_end()).as_bytes()).into_owned()
 }
 
-fn threads(pid: i32) -> impl Iterator<Item = i32> {
+pub(crate) fn threads(pid: i32) -> impl Iterator<Item = i32> {
     let entries = fs::read_dir(format!("/proc/{pid}/task")).ok();
     let names = entries.into_iter().flatten().flatten().map(|e| e.file_name());
     names.filter_map(|n| n.to_str().and_then(|n| n.parse().ok()))

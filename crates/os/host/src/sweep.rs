@@ -19,7 +19,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use crate::cgroup::Cgroup;
+use crate::harmless::is_harmless;
 use crate::process::{self, Process, Stat};
 
 mod look;
@@ -30,10 +30,12 @@ pub use target::{MARK_VARIABLE, Target};
 use look::{Look, Marks};
 
 /// The proof that all processes of a target are dead.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Swept {
     /// How many processes were found outside of control groups.
     pub processes: usize,
+    /// Those that are [harmless](is_harmless), but not gone yet. Only [`Sweeper::kill_before`] leaves any.
+    pub exiting: BTreeSet<Process>,
 }
 
 /// A target could not be emptied in the time given.
@@ -71,6 +73,8 @@ struct Job {
     empty_looks: u32,
     /// The processes that were in the middle of an exec at the first empty scan, and still are.
     doubtful: BTreeSet<Process>,
+    /// See [`Swept::exiting`].
+    exiting: BTreeSet<Process>,
     trouble: Option<String>,
     done: oneshot::Sender<Result<Swept, NotSwept>>,
 }
@@ -193,6 +197,7 @@ impl Job {
             still_looks: 0,
             empty_looks: 0,
             doubtful: BTreeSet::new(),
+            exiting: BTreeSet::new(),
             trouble: None,
             done,
         }
@@ -231,14 +236,15 @@ impl Job {
         self.trouble.clone_from(&look.failed);
         let mut found = look.belonging(&self.target, &self.signalled);
         if self.successors.is_some() && self.is_late() {
-            self.excuse_exiting_servers(&mut found, look);
+            self.excuse_harmless(&mut found);
         }
         if self.is_over(&found, look) {
             // A successor's group is empty until its first process has joined.
             for group in self.target.cgroups.iter().filter(|_| self.spared().is_none()) {
                 group.remove();
             }
-            return Progress::Done(Ok(Swept { processes: self.signalled.len() }));
+            let exiting = std::mem::take(&mut self.exiting);
+            return Progress::Done(Ok(Swept { processes: self.signalled.len(), exiting }));
         }
         let signal = self.signal_for(&found);
         let spared = self.spared().map(|spared| look.marked(&format!("{}/{spared}", self.target.mark)));
@@ -264,22 +270,21 @@ impl Job {
         Progress::Done(Err(NotSwept(left.join(", "))))
     }
 
-    /// Counts the exiting processes of PostgreSQL as dead, whose buffers may take seconds to unmap. They write only
-    /// synchronously, so nothing of theirs is on its way. Other programs may have asynchronous writes pending.
-    fn excuse_exiting_servers(&mut self, found: &mut Vec<Stat>, look: &Look) {
-        let is_excused = |pid| process::is_postgres(pid) && process::is_exiting(pid);
-        found.retain(|stat| !is_excused(stat.process.pid));
+    /// Counts the harmless processes as dead. Until the kill is late, it is better to wait: a level may have to unmount their files.
+    fn excuse_harmless(&mut self, found: &mut Vec<Stat>) {
+        self.exiting
+            .extend(found.extract_if(.., |stat| is_harmless(stat.process.pid)).map(|stat| stat.process));
         if self.populated.is_empty() || !found.is_empty() {
             return;
         }
-        // A group is populated by its exiting processes too, but does not list them.
-        let is_drained = |group: &Cgroup| group.pids().into_iter().all(is_excused);
-        if self.populated.iter().all(|it| it.starts_with("in ")) && self.target.cgroups.iter().all(is_drained)
-        {
-            let exiting = Vec::from_iter(look.pids().filter(|pid| process::is_exiting(*pid)));
-            if !exiting.is_empty() && exiting.into_iter().all(process::is_postgres) {
-                self.populated.clear();
-            }
+        let left = self.target.cgroups.iter().map(|group| match group.populated() {
+            Ok(false) => Some(Vec::new()),
+            Ok(true) => group.only_harmless(),
+            Err(_) => None,
+        });
+        if let Some(left) = left.collect::<Option<Vec<_>>>() {
+            self.exiting.extend(left.into_iter().flatten());
+            self.populated.clear();
         }
     }
 

@@ -17,7 +17,9 @@ mod crashes;
 mod defects;
 pub mod drop_in;
 mod error;
+mod exiting;
 mod facts;
+mod first_kill;
 mod groups;
 mod health;
 pub mod host;
@@ -39,6 +41,7 @@ mod version;
 
 use call::Call;
 pub use call::SUBCOMMAND;
+pub use check::slow_stop;
 pub(super) use check::{members as members_of, risks};
 pub(crate) use facts::of as facts_of;
 use sitegate_backend::drivers::systemd::Systemd;
@@ -161,7 +164,7 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
                 },
                 Err(why) => Err(why),
             },
-            Verb::Monitor => match health::health(&call, until).await {
+            Verb::Monitor => match health::health(&call, tickets, until).await {
                 Ok(Health::Up) => Ok("up".to_owned()),
                 Ok(Health::Down(why)) => return Err(exit_with(&why, NOT_RUNNING)),
                 Ok(Health::Ended(why) | Health::Crashed(why)) => return Err(exit_with(&why, ENDED)),

@@ -73,11 +73,6 @@ impl Look {
         self.add_without_mark(stat);
     }
 
-    /// The ids of all living processes.
-    pub(super) fn pids(&self) -> impl Iterator<Item = i32> {
-        self.stats.keys().copied()
-    }
-
     /// Whether the process was there.
     pub(super) fn has(&self, process: Process) -> bool {
         self.stats.get(&process.pid).is_some_and(|stat| stat.process == process)

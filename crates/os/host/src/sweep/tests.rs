@@ -200,5 +200,5 @@ async fn a_thread_that_hangs_is_not_waited_for() {
 #[tokio::test]
 async fn an_empty_target_is_done() {
     let swept = Sweeper::start().unwrap().kill(target(&mark("nothing")), Duration::ZERO).await.unwrap();
-    assert_eq!(swept, Swept { processes: 0 });
+    assert_eq!(swept, Swept { processes: 0, exiting: BTreeSet::new() });
 }

@@ -6,12 +6,13 @@ use std::time::Duration;
 use std::{io, thread};
 
 use sitegate_backend::config::Config;
-use sitegate_backend::drivers::systemd::{Systemd, UnitName};
+use sitegate_backend::drivers::systemd::{Systemd, UnitName, kind};
 use sitegate_backend::{Usage, Verb};
 use sitegate_fence_client::wire::Name;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::call::Call;
+use super::defects::own_mounts;
 use super::error::SystemdError;
 use super::inspect::forecast;
 use super::manager::Manager;
@@ -87,6 +88,24 @@ pub(crate) fn members<'r>(roots: &[(&'r Name, &'r UnitName)]) -> BTreeMap<&'r Un
         all
     };
     on_own_runtime(asking).unwrap_or_default()
+}
+
+/// The first member of `unit` that needs more than a kill to stop, if the units in `kill_is_enough` do not count.
+///
+/// # Errors
+/// systemd does not answer, or lacks the unit.
+pub fn slow_stop(resource: &Name, settings: &Systemd) -> io::Result<Option<String>> {
+    let call = Call::new(Verb::Test, resource, settings, WITHIN);
+    let snapshot =
+        async { timeout(RISKS_WITHIN, async { Manager::connect(&call).await?.snapshot(&[]).await }).await };
+    let snapshot = on_own_runtime(snapshot)??.map_err(|error| io::Error::other(error.to_string()))?;
+    let members = Vec::from_iter(snapshot.found.all.iter().map(|name| &snapshot.table[name]));
+    // A target's members may not have been linked to it yet.
+    if !members.iter().all(|unit| unit.is_loaded()) || members.iter().all(|unit| kind(&unit.id) == "target") {
+        return Err(io::ErrorKind::NotFound.into());
+    }
+    let mut all = members.into_iter().chain(own_mounts(&snapshot));
+    Ok(all.find(|unit| !unit.needs_only_kill()).map(|unit| unit.id.clone()))
 }
 
 /// A unit that belongs to a ticket.

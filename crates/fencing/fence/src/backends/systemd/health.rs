@@ -1,5 +1,7 @@
 //! Whether the units that a ticket has started are still up.
 
+use std::path::Path;
+
 use sitegate_backend::Health;
 use sitegate_backend::drivers::systemd::kind;
 use tokio::time::{Instant, timeout_at};
@@ -7,15 +9,16 @@ use tokio::time::{Instant, timeout_at};
 use super::call::Call;
 use super::crashes::is_in_loop;
 use super::error::SystemdError;
+use super::first_kill;
 use super::manager::Manager;
 use super::members::{Snapshot, Unit};
 
-/// Queries the units' health, and changes nothing.
-pub(super) async fn health(call: &Call, until: Instant) -> Result<Health, SystemdError> {
+/// Queries the units' health, and changes no unit.
+pub(super) async fn health(call: &Call, tickets: &Path, until: Instant) -> Result<Health, SystemdError> {
     let snapshot = async { Manager::connect(call).await?.snapshot(&[]).await };
-    Ok(judge(&timeout_at(until, snapshot).await.unwrap_or(Err(SystemdError::Silent))?, |unit| {
-        is_in_loop(unit, until)
-    }))
+    let snapshot = timeout_at(until, snapshot).await.unwrap_or(Err(SystemdError::Silent))?;
+    first_kill::note(call, tickets, &snapshot);
+    Ok(judge(&snapshot, |unit| is_in_loop(unit, until)))
 }
 
 /// Judges a unit's health. The named unit has to be up, and so have the units that it or a target among its

@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::call::{Call, POLL};
 use super::error::SystemdError;
+use super::exiting::{Processes, are_only_exiting};
 use super::groups::populated;
 use super::ledger::Ledger;
 use super::manager::Manager;
@@ -29,8 +30,10 @@ pub(super) async fn running(
     let mut ledger = Ledger::load(tickets, &call.resource)?;
     let snapshot = settled(call, &ledger, until).await?;
     let Snapshot { found, table, .. } = &snapshot;
-    for unit in workload(&snapshot) {
-        if runs(unit)? {
+    let units = Vec::from_iter(workload(&snapshot));
+    let are_exiting = are_only_exiting(&snapshot, &units, |unit| Processes::of(unit, [&unit.cgroup]));
+    for unit in units {
+        if !are_exiting && runs(unit)? {
             return Ok(Some(format!("{} is {} ({})", unit.id, unit.active, unit.sub)));
         }
     }
@@ -48,9 +51,7 @@ async fn settled(call: &Call, ledger: &Ledger, until: Instant) -> Result<Snapsho
     loop {
         let snapshot = snapshot(call, ledger, until).await?;
         let up: Vec<&Unit> = workload(&snapshot).filter(|unit| !unit.is_down()).collect();
-        let is_leaving =
-            |unit: &&Unit| unit.active == "deactivating" || unit.active == "active" && unit.job != 0;
-        if up.is_empty() || !up.iter().all(is_leaving) || Instant::now() >= patience {
+        if up.is_empty() || !up.iter().all(|unit| unit.is_leaving()) || Instant::now() >= patience {
             return Ok(snapshot);
         }
         sleep(POLL).await;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sitegate_backend::drivers::systemd::{is_special, is_systemds, kind};
 
-use super::teardown::Teardown;
+use super::teardown::{Outcome, Teardown};
 use crate::backends::engine::Containers;
 
 /// The properties of a unit that sitegate uses.
@@ -23,6 +23,8 @@ pub(super) struct Unit {
     pub(super) job: u32,
     /// The unit's control group, below the mount point; empty if it has none.
     pub(super) cgroup: String,
+    /// The main process of a service, or 0.
+    pub(super) main_pid: u32,
     /// The command that systemd is running for it, beside its main process, or 0.
     pub(super) control_pid: u32,
     /// The units that this one starts: `Wants=` and the like, and those that it activates.
@@ -59,6 +61,19 @@ impl Unit {
     /// Whether the unit is not running. An unknown state counts as running.
     pub(super) fn is_inactive(&self) -> bool {
         matches!(self.active.as_str(), "inactive" | "failed")
+    }
+
+    /// Whether the end of its processes is all that the unit needs to stop: any stop command only signals them.
+    pub(super) fn needs_only_kill(&self) -> bool {
+        let Teardown { commands, detaches, .. } = &self.teardown;
+        let has_container = self.containers == Containers::InGroup && !commands.is_empty();
+        commands.iter().all(|command| command.outcome == Outcome::Irrelevant)
+            && !(*detaches || has_container || matches!(kind(&self.id), "mount" | "swap"))
+    }
+
+    /// Whether the unit is stopping, or waits for its turn to.
+    pub(super) fn is_leaving(&self) -> bool {
+        self.active == "deactivating" || self.active == "active" && self.job != 0
     }
 
     /// Whether the unit is neither running nor about to start.

@@ -52,6 +52,7 @@ impl Properties {
             sub: self.text("SubState")?,
             job: *job,
             cgroup: self.text("ControlGroup").or_else(|| (!has_processes).then(String::new))?,
+            main_pid: self.get("MainPID").and_then(|pid| u32::try_from(pid).ok()).unwrap_or(0),
             control_pid: self.get("ControlPID").and_then(|pid| u32::try_from(pid).ok()).unwrap_or(0),
             pulls: self.names(&PULLS),
             triggers: self.names(&["Triggers"]),

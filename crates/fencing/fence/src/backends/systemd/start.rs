@@ -10,7 +10,7 @@ use super::ledger::Ledger;
 use super::manager::Manager;
 use super::members::{Snapshot, Unit};
 use super::skipped::{Progress, Skipped};
-use super::ticket;
+use super::{first_kill, ticket};
 
 /// Writes the ticket's file, starts the unit, and waits until all units that start with it are up.
 ///
@@ -24,7 +24,7 @@ pub(super) async fn start(call: &Call, tickets: &Path, until: Instant) -> Result
     let mut unclean = ledger.open();
     let begun = async {
         let manager = Manager::connect(call).await?;
-        let Snapshot { found, table, .. } = manager.snapshot(&[]).await?;
+        let Snapshot { found, table, .. } = after_stops(&manager).await?;
         let is_unclean = |name: &&String| !table[*name].is_down() || table[*name].teardown.failure.is_some();
         unclean.extend(found.all.iter().filter(is_unclean).cloned());
         ledger.begin(found.all.iter().map(|name| &table[name]));
@@ -44,7 +44,10 @@ pub(super) async fn start(call: &Call, tickets: &Path, until: Instant) -> Result
         snapshot.found.all.iter().for_each(|name| ledger.observe(&snapshot.table[name]));
         ledger.save()?;
         match judge(&snapshot) {
-            Start::Up(units) => return Ok(format!("started {}", units.join(", "))),
+            Start::Up(units) => {
+                first_kill::note(call, tickets, &snapshot);
+                return Ok(format!("started {}", units.join(", ")));
+            }
             Start::Failed(failed) => {
                 let fresh = snapshot.found.all.iter().filter(|name| !unclean.contains(name));
                 for unit in fresh.map(|name| &snapshot.table[name]) {
@@ -61,6 +64,17 @@ pub(super) async fn start(call: &Call, tickets: &Path, until: Instant) -> Result
         sleep(POLL).await;
     }
     Err(why)
+}
+
+/// A fence may have ended while killed processes were still exiting. A start would cancel the stops that wait for those.
+async fn after_stops(manager: &Manager<'_>) -> Result<Snapshot, SystemdError> {
+    loop {
+        let snapshot = manager.snapshot(&[]).await?;
+        if snapshot.found.all.iter().all(|name| snapshot.table[name].active != "deactivating") {
+            return Ok(snapshot);
+        }
+        sleep(POLL).await;
+    }
 }
 
 /// A unit that failed in its first `ExecStartPre=`, usually a check of its configuration, counts as stopped.

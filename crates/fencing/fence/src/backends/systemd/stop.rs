@@ -19,12 +19,13 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::call::{Call, POLL};
 use super::error::SystemdError;
+use super::exiting::{Processes, are_only_exiting};
 use super::groups::{self, at, populated};
 use super::ledger::Ledger;
 use super::manager::Manager;
 use super::members::{Snapshot, Table, Unit};
 use super::skipped::{Progress, Skipped};
-use super::{defects, ticket};
+use super::{defects, first_kill, ticket};
 
 mod kill;
 
@@ -59,14 +60,21 @@ pub(super) async fn fence(call: &Call, tickets: &Path, until: Instant) -> Result
         // Each round does this again, and reports a failure.
         let _ = ticket::withdraw(tickets, &call.resource);
     }
+    first_kill::kill(call, tickets, &stopping.ledger.open());
     let members = stopping.carry_through(until).await.inspect_err(|_| {
         // The level has failed already.
         let _ = ticket::withdraw(tickets, &call.resource);
     })?;
     release(call, tickets)?;
-    Ok(format!(
-        "{members}: systemd reports all units down with no job queued and no stop command failed, and their control groups are empty"
-    ))
+    Ok(if stopping.are_exiting {
+        format!(
+            "{members}: all units are down or stopping, no stop command failed, and their last processes are killed and exiting"
+        )
+    } else {
+        format!(
+            "{members}: systemd reports all units down with no job queued and no stop command failed, and their control groups are empty"
+        )
+    })
 }
 
 /// Removes the ticket's file, unless the stop commands of another unit may still need it.
@@ -88,6 +96,8 @@ struct Stopping<'a> {
     seen: Vec<String>,
     /// Every control group that a member has had, by unit.
     groups: BTreeMap<String, BTreeSet<String>>,
+    /// Whether the last round has found nothing but [exiting processes](are_only_exiting).
+    are_exiting: bool,
 }
 
 /// The findings of one round.
@@ -115,6 +125,7 @@ impl<'a> Stopping<'a> {
             skipped,
             seen: Vec::new(),
             groups: BTreeMap::new(),
+            are_exiting: false,
         }
     }
 
@@ -204,6 +215,12 @@ impl<'a> Stopping<'a> {
                 self.kill(manager, name, Kill::of(&table[name], phase)).await?;
             }
         }
+        // A later part of the level may need the processes to be gone, so the fence waits for that as long as it safely can.
+        let is_late = is_fence && phase > Phase::Patient && !self.call.is_partial;
+        let processes = |unit: &Unit| Processes::of(unit, self.groups.get(&unit.id).into_iter().flatten());
+        let units = Vec::from_iter(self.seen.iter().map(|name| &table[name]));
+        // An accepted stop has replaced any other job.
+        self.are_exiting = is_late && refused.is_empty() && are_only_exiting(&snapshot, &units, processes);
         self.judge(manager, &snapshot, &mut round).await;
         if !round.left.is_empty() {
             round.left.extend(refused);
@@ -263,7 +280,7 @@ impl<'a> Stopping<'a> {
         let Snapshot { found, table, .. } = snapshot;
         for name in &self.seen {
             let unit = &table[name];
-            if let Some(left) = left(name, table, &self.groups, populated) {
+            if let Some(left) = left(name, table, &self.groups, populated).filter(|_| !self.are_exiting) {
                 round.left.push(left);
             } else if self.ledger.is_due(name, unit) {
                 // The next round checks whether the unit is proven stopped.
@@ -317,7 +334,8 @@ fn waiting_for_starts(up: &[&Unit]) -> BTreeSet<String> {
     let mut waiting = BTreeSet::new();
     loop {
         let waits = |unit: &&&Unit| {
-            unit.teardown.may_be_skipped() && is_busy(unit) || !unit.stops.is_disjoint(&waiting)
+            unit.teardown.may_be_skipped() && !unit.needs_only_kill() && is_busy(unit)
+                || !unit.stops.is_disjoint(&waiting)
         };
         let more: BTreeSet<String> = up.iter().filter(waits).map(|unit| unit.id.clone()).collect();
         if more == waiting {

@@ -79,7 +79,7 @@ impl Runs {
         let done = self.done.clone();
         tokio::spawn(async move {
             let killed = containment.kill(&resource, None, within).await;
-            let result = killed.map(|swept| proof(killed_text(swept))).map_err(|left| left.to_string());
+            let result = killed.map(|swept| proof(killed_text(&swept))).map_err(|left| left.to_string());
             tell(&done, Completion::Run { resource, run, end: End::Kill(result.map_err(ActionError::new)) })
                 .await;
         });
@@ -206,7 +206,7 @@ pub(crate) fn for_sweeper(kill_within: Duration) -> Duration {
     kill_within * 4 / 5
 }
 
-fn killed_text(Swept { processes }: Swept) -> String {
+fn killed_text(&Swept { processes, .. }: &Swept) -> String {
     match processes {
         0 => "none of the resource's processes is left".to_owned(),
         1 => "1 process was killed, and none is left".to_owned(),

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use sitegate_backend::drivers::systemd::kind;
-
 use crate::backends::engine::Containers;
 use crate::backends::systemd::members::Unit;
 
@@ -40,8 +38,7 @@ pub(super) enum Kill {
 
 impl Kill {
     pub(super) fn of(unit: &Unit, phase: Phase) -> Self {
-        let has_commands = unit.teardown.is_needed() || matches!(kind(&unit.id), "mount" | "swap");
-        if !has_commands || unit.is_inactive() || unit.sub.starts_with("final-") {
+        if unit.needs_only_kill() || unit.is_inactive() || unit.sub.starts_with("final-") {
             return Self::All;
         }
         if unit.containers == Containers::InGroup && phase < Phase::Last {
@@ -75,6 +72,7 @@ mod tests {
         let stop = |setting| with(setting, Outcome::Unrecorded);
         for (id, teardown, active, sub, kills, spared) in [
             ("a.service", Teardown::default(), "active", "running", [All; 3], false),
+            ("a.service", with("ExecStop", Outcome::Irrelevant), "active", "running", [All; 3], false),
             ("a.service", stop("ExecStop"), "active", "running", [Nothing, Nothing, Rest], false),
             ("a.service", stop("ExecStop"), "deactivating", "stop", [Nothing, Rest, Rest], true),
             ("a.service", stop("ExecStop"), "deactivating", "stop-sigterm", [Rest; 3], false),
