@@ -71,6 +71,8 @@ pub enum Sight {
         has_successor: bool,
         /// A second daemon that answers on another node.
         twin: Option<Twin>,
+        /// Whether the site holds a ticket whose clients are not served, and this node's cluster has lost its quorum.
+        is_stranded: bool,
     },
     /// Only on another node.
     Elsewhere,
@@ -103,6 +105,8 @@ pub struct Vacancy {
     pub is_heard: bool,
     /// Whether enough members answer to recover a stale store.
     pub can_recover: bool,
+    /// Whether this node has [resigned](Step::Resign), and no node has had the role since.
+    pub has_resigned: bool,
 }
 
 /// The state of a node's store.
@@ -137,6 +141,9 @@ pub enum Step {
     HandOver,
     /// Stop the daemon, because another node runs one too.
     Yield,
+    /// Stop the daemon, and become a deputy. Without quorum, this node could never prove a stop for the whole cluster. Its
+    /// leases now expire as if the site were lost, unless nodes with quorum take the role in time.
+    Resign,
 }
 
 /// Why a node does not take a vacant role.
@@ -174,7 +181,7 @@ impl Chooser {
                 *self = occupied;
                 Step::Rest
             }
-            Sight::Here { works, has_successor, twin } => {
+            Sight::Here { works, has_successor, twin, is_stranded } => {
                 let twin_since = twin.map(|_| twin_since.unwrap_or(now));
                 *self =
                     Self { starts_from: starts_from.filter(|_| !works), offers_from, twin_since, ..occupied };
@@ -183,6 +190,8 @@ impl Chooser {
                     .is_some_and(|(twin, since)| yields(node, works, twin, now.since(since)))
                 {
                     Step::Yield
+                } else if is_stranded {
+                    Step::Resign
                 } else if has_successor {
                     self.offers_from = Some(now.plus(OFFER_PAUSE));
                     Step::HandOver
@@ -202,7 +211,7 @@ impl Chooser {
     }
 
     fn fill(&mut self, now: Boot, node: Node, vacancy: Vacancy) -> Step {
-        let Vacancy { store, has_quorum, has_claimed, rival, is_heard, can_recover } = vacancy;
+        let Vacancy { store, has_quorum, has_claimed, rival, is_heard, can_recover, has_resigned } = vacancy;
         self.able_since = has_quorum.then(|| self.able_since.unwrap_or(now));
         self.rivals_since = rival.map(|_| self.rivals_since.unwrap_or(now));
         let has_lasted = |since: Option<Boot>, span| since.is_some_and(|since| now.since(since) >= span);
@@ -213,6 +222,7 @@ impl Chooser {
         match () {
             () if node.fitness == Fitness::Off => Step::Wait(Obstacle::Off),
             () if self.starts_from.is_some_and(|from| now < from) => Step::Wait(Obstacle::FailedStart),
+            () if has_resigned && !has_quorum => Step::Wait(Obstacle::NoQuorum),
             () if store == Store::Proven && (self.starts_at_once(now) || !is_heard) => Step::Start,
             () if is_heard && !planted!(HeardSiteReplaced) => Step::Wait(Obstacle::Heard),
             () if !has_quorum => Step::Wait(Obstacle::NoQuorum),
@@ -246,4 +256,36 @@ pub fn successor<N>(nodes: impl DoubleEndedIterator<Item = (N, u8)>, than: u8) -
         .filter(|(_, fitness)| *fitness > than)
         .max_by_key(|(_, fitness)| *fitness)
         .map(|(node, _)| node)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stranded_node_resigns_until_its_cluster_has_quorum() {
+        let (mut chooser, node) = (Chooser::default(), Node { rank: 0, fitness: Fitness::Fit });
+        let here = |is_stranded| Sight::Here { works: true, has_successor: false, twin: None, is_stranded };
+        let vacant = |has_quorum| {
+            let (store, rival) = (Store::Proven, None);
+            let [has_claimed, is_heard, can_recover, has_resigned] = [false, false, true, true];
+            Sight::Vacant(Vacancy {
+                store,
+                has_quorum,
+                has_claimed,
+                rival,
+                is_heard,
+                can_recover,
+                has_resigned,
+            })
+        };
+        assert_eq!(
+            [here(false), here(true), vacant(false), vacant(true)].map(|it| chooser.decide(
+                Boot(0),
+                node,
+                it
+            )),
+            [Step::Rest, Step::Resign, Step::Wait(Obstacle::NoQuorum), Step::Start]
+        );
+    }
 }

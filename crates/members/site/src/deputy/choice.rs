@@ -24,6 +24,7 @@ use crate::active::{choosers, marked_fitness};
 use crate::nodes::hand_over::named_successor;
 
 mod daemons;
+mod resignation;
 mod unit;
 
 use daemons::{ANSWER_WITHIN, Daemons, works};
@@ -190,7 +191,11 @@ impl<C: Cluster> Choice<C> {
                 let node = status.nodes.iter().find(|node| node.seat && node.name != roster.here)?;
                 Some(Twin { rank: rank(roster, &node.name).unwrap_or_default(), works: works(status) })
             });
-            return Ok(Some(Sight::Here { works: works_here, has_successor, twin }));
+            let is_stranded = match &own {
+                Some(own) => resignation::is_stranded(own, local, &self.cluster).await,
+                None => false,
+            };
+            return Ok(Some(Sight::Here { works: works_here, has_successor, twin, is_stranded }));
         }
         let (claims, has_quorum) = tokio::join!(self.cluster.read(Topic::Claim), self.cluster.has_quorum());
         let mut claims = claims.unwrap_or_default();
@@ -202,8 +207,16 @@ impl<C: Cluster> Choice<C> {
         // `sitegate site vouch` needs the store for itself.
         let store =
             if fitness == Fitness::Off { Store::Stale } else { self.store(daemons.configuration).await? };
-        let mut vacancy =
-            Vacancy { store, has_quorum, has_claimed, rival, is_heard: true, can_recover: false };
+        let (has_quorum, has_resigned) = (has_quorum == Some(true), resignation::has_resigned(local));
+        let mut vacancy = Vacancy {
+            store,
+            has_quorum,
+            has_claimed,
+            rival,
+            is_heard: true,
+            can_recover: false,
+            has_resigned,
+        };
         // A dead member must not delay a hand-over.
         if store != Store::Proven || !self.chooser.starts_at_once(Boot(boot_ns())) {
             (vacancy.is_heard, vacancy.can_recover) = daemons.ask_members().await?;
@@ -221,6 +234,10 @@ impl<C: Cluster> Choice<C> {
     }
 
     async fn take(&mut self, step: Step, configuration: &Configuration, fitness: Fitness) {
+        let local = &configuration.local;
+        if matches!(step, Step::Rest | Step::Start) && resignation::has_resigned(local) {
+            resignation::end(local);
+        }
         let done = match step {
             Step::Rest => Ok(()),
             Step::Wait(obstacle) => {
@@ -228,7 +245,11 @@ impl<C: Cluster> Choice<C> {
                     "no node runs sitegated, and this one does not start it: {}",
                     describe(obstacle)
                 ));
-                Ok(())
+                if resignation::has_resigned(local) {
+                    resignation::become_deputy(local).await
+                } else {
+                    Ok(())
+                }
             }
             Step::Claim(Claim(claim)) => {
                 self.has_claimed = true;
@@ -255,6 +276,15 @@ impl<C: Cluster> Choice<C> {
             Step::Yield => {
                 self.log("another node runs sitegated too: stopping it here");
                 self.unit.stop().await
+            }
+            Step::Resign => {
+                self.log("the cluster has lost quorum, and a service is down: stopping sitegated, so that the leases expire");
+                let resign = async {
+                    resignation::begin(local)?;
+                    self.unit.stop().await?;
+                    resignation::become_deputy(local).await
+                };
+                resign.await
             }
         };
         if let Err(why) = done {

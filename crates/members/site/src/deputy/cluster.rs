@@ -35,8 +35,8 @@ pub trait Cluster: Clone + Send + Sync + 'static {
     /// Whether the manager runs on this node. If the node `is_ready`, this also lets gated resources start here.
     fn attend(&self, is_ready: bool) -> impl Future<Output = bool> + Send;
 
-    /// Whether the manager runs on this node, and has quorum.
-    fn has_quorum(&self) -> impl Future<Output = bool> + Send;
+    /// Whether the manager on this node has quorum; `None` if it does not answer.
+    fn has_quorum(&self) -> impl Future<Output = Option<bool>> + Send;
 
     /// Whether the manager has a resource that runs `sitegated`. It must answer while the manager is stopped, and may block.
     fn runs_sitegated(&self) -> bool;

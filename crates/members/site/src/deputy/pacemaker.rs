@@ -68,8 +68,12 @@ impl Cluster for Pacemaker {
         !output.is_ok_and(|output| output.status.code() == Some(NOT_CONNECTED))
     }
 
-    async fn has_quorum(&self) -> bool {
-        tool("crm_node", &["--quorum"]).await.is_ok_and(|output| output.stdout.trim_ascii() == b"1")
+    async fn has_quorum(&self) -> Option<bool> {
+        match tool("crm_node", &["--quorum"]).await.ok()?.stdout.trim_ascii() {
+            b"1" => Some(true),
+            b"0" => Some(false),
+            _ => None,
+        }
     }
 
     fn runs_sitegated(&self) -> bool {

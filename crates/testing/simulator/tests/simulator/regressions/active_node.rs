@@ -131,7 +131,12 @@ impl World {
         let other = self.reached_from(i).find(|it| self.answers(*it));
         if host.daemon.is_some() {
             let twin = other.map(|it| Twin { rank: rank(it), works: self.works(it) });
-            return Sight::Here { works: self.works(i), has_successor: host.successor.is_some(), twin };
+            return Sight::Here {
+                works: self.works(i),
+                has_successor: host.successor.is_some(),
+                twin,
+                is_stranded: false,
+            };
         }
         let vacancy = Vacancy {
             store: host.store,
@@ -140,6 +145,7 @@ impl World {
             rival: self.reached_from(i).filter_map(|it| self.hosts[it].claim).min(),
             is_heard: self.now < self.heard_until,
             can_recover: self.can_recover,
+            has_resigned: false,
         };
         other.map_or(Sight::Vacant(vacancy), |_| Sight::Elsewhere)
     }
@@ -155,7 +161,7 @@ impl World {
                 let nodes = self.reached_from(i).map(|it| (it, self.hosts[it].fitness as u8));
                 self.hosts[i].successor = successor(nodes, self.hosts[i].fitness as u8);
             }
-            Step::HandOver | Step::Yield => {
+            Step::HandOver | Step::Yield | Step::Resign => {
                 self.hosts[i].daemon = None;
                 if let Some(next) = self.hosts[i].successor.take() {
                     (self.hosts[i].store, self.hosts[next].store) = (Store::Stale, Store::Proven);
