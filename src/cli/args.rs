@@ -330,7 +330,7 @@ pub(crate) enum TicketCommand {
     Remove(RemoveTicketArgs),
     /// Change the time within which a ticket fails over, or its HTTP check
     #[command(
-        after_long_help = "Examples:\n  sitegate ticket set db --failover-within 20s --ssh\n  sitegate ticket set web --http-check http://localhost/ --ssh"
+        after_long_help = "Examples:\n  sitegate ticket set db --default-timers --ssh\n  sitegate ticket set db --failover-within 20s --ssh\n  sitegate ticket set web --http-check http://localhost/ --ssh"
     )]
     Set(super::ticket::set::SetTicketArgs),
     /// Run a group without sitegate for a while, as for a restore

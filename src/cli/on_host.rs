@@ -16,6 +16,7 @@ use sitegate_setup::adopt::on_host;
 use sitegate_setup::booth::on_host::Order;
 use sitegate_setup::cluster;
 use sitegate_setup::environment::directory;
+use sitegate_setup::fence_needs::FenceNeeds;
 use sitegate_setup::rollout::installed::Installed;
 use sitegate_setup::rollout::probe::try_ports;
 use sitegate_setup::ssh::tunnel::CONNECTED;
@@ -63,6 +64,9 @@ pub(crate) enum OnHostCommand {
     /// Describe this host's Pacemaker cluster
     #[command(hide = true)]
     Cluster,
+    /// Say how much time fencing needs on this host
+    #[command(hide = true)]
+    FenceNeeds,
     /// Change the list of this site's nodes
     #[command(hide = true)]
     Roster,
@@ -100,6 +104,7 @@ pub(super) async fn run(command: &OnHostCommand) -> Result<(), Failure> {
         OnHostCommand::HandBack => on_host::hand_back(&directory(), &read_json()?).await,
         OnHostCommand::WatchHandBack => on_host::watch(&directory()).await,
         OnHostCommand::Cluster => print_json_line(&cluster::describe(&read_json::<Vec<_>>()?)?),
+        OnHostCommand::FenceNeeds => print_json_line(&FenceNeeds::here(&read_json()?)),
         OnHostCommand::Roster => {
             let (roster, dry_run) = read_json()?;
             cluster::nodes::set_roster(&directory(), &roster, dry_run)

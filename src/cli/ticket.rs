@@ -22,6 +22,7 @@ use sitegate_setup::adopt::{
 };
 use sitegate_setup::cluster::{self, Given, Subject};
 use sitegate_setup::environment::directory;
+use sitegate_setup::fence_needs;
 use sitegate_setup::gate::tables::check_label;
 use sitegate_setup::gate::{BalancerArgs, PerTicket, TimingArgs, Workloads};
 use sitegate_setup::risk::RiskArgs;
@@ -130,6 +131,8 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
         let clusters = cluster::of_sites(&mut wait.place.ssh, &old.formation, kind, &[subject])?;
         cluster::fit(std::slice::from_mut(workload), &mut timing, &clusters);
         sites.leave_out(&wait.place.ssh.away);
+    } else {
+        sites.needs(&fence_needs::units([(name, &*workload)])).fit(name, workload);
     }
     let leader = workload.options.with.as_ref();
     let may_run_alone = releases::all_have(&status.members, (0, 2));

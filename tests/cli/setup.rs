@@ -129,7 +129,14 @@ fn create_writes_private_bundles_and_prints_the_failover_time() {
     let desk = Desk::new();
     let create = format!("create acme {MEMBERS} --ticket db --unit mydb");
     let out = desk.ok(&create);
-    for words in ["within 30 s", "RESETS THE HOST", "private key", "0600", "grant db --site paris"] {
+    for words in [
+        "within 23 s",
+        "Slower    by 6 s, in case mydb.service has stop commands",
+        "RESETS THE HOST",
+        "private key",
+        "0600",
+        "grant db --site paris",
+    ] {
         assert!(out.contains(words), "{words}: {out}");
     }
     let site = unpacked(&desk.path("paris.bundle"));
@@ -163,20 +170,33 @@ fn create_writes_private_bundles_and_prints_the_failover_time() {
 
 #[test]
 fn the_timers_follow_from_the_failover_time() {
-    for (arguments, expire_s, acquire_after_s) in [
-        ("--command worker", 19, 9),
-        ("--unit a", 13, 15),
-        ("--command worker --failover-within 10s", 5, 3),
-        ("--command worker --failover-within 1h", 3582, 9),
-        ("--unit a --expire 60s", 60, 25),
-        ("--unit a --fence-within 40s", 60, 50),
-        ("--pacemaker a", 60, 70),
+    for (arguments, expire_s, acquire_after_ms) in [
+        ("--command worker", 12, 3800),
+        ("--unit a", 12, 9800),
+        ("--command worker --failover-within 10s", 5, 3800),
+        ("--command worker --failover-within 1h", 3587, 3800),
+        ("--unit a --expire 60s", 60, 25_000),
+        ("--unit a --fence-within 40s", 12, 41_800),
+        ("--pacemaker a", 60, 70_000),
     ] {
         let ticket =
             &Desk::new().json(&format!("create acme {MEMBERS} --ticket db {arguments}"))["tickets"][0];
         let timers = (&ticket["expire_ms"], &ticket["acquire_after_ms"]);
-        assert_eq!(timers, (&json!(expire_s * 1000), &json!(acquire_after_s * 1000)), "{arguments}");
+        assert_eq!(timers, (&json!(expire_s * 1000), &json!(acquire_after_ms)), "{arguments}");
     }
+}
+
+#[test]
+fn a_repeated_create_keeps_what_the_hosts_have_answered() {
+    let desk = Desk::new();
+    let create = format!("create acme {MEMBERS} --ticket db --unit a");
+    // These are the files for a unit that needs only a kill.
+    desk.ok(&format!("{create} --fence-within 2s"));
+    let repeated = desk.json(&create);
+    assert_eq!(
+        (&repeated["changed"], &repeated["tickets"][0]["acquire_after_ms"]),
+        (&json!(false), &json!(3800))
+    );
 }
 
 #[test]
@@ -187,7 +207,7 @@ fn a_formation_that_observes_has_the_same_timers_and_no_hooks() {
         &desk.json(&format!("create acme {members} --ticket db --postgres /srv/pg --observe"))["tickets"][0];
     assert_eq!(
         (&ticket["name"], &ticket["expire_ms"], &ticket["acquire_after_ms"]),
-        (&json!("db.shadow"), &json!(19_000), &json!(9000))
+        (&json!("db.shadow"), &json!(12_000), &json!(3800))
     );
     let formation = desk.read("formation.toml");
     let fenced = desk.read("hosts/paris/fenced.toml");
@@ -276,7 +296,7 @@ fn each_ticket_gets_timers_that_cover_its_own_plan() {
     // More plans than run at once have to wait for each other.
     let many = Vec::from_iter((0..100).map(|n| format!("--ticket t{n} --unit u{n}"))).join(" ");
     let created = desk.json(&format!("create acme {MEMBERS} {many} --dir many"));
-    assert_eq!(created["tickets"][99]["acquire_after_ms"], 90_000);
+    assert_eq!(created["tickets"][99]["acquire_after_ms"], 40_700);
 }
 
 #[test]
@@ -407,7 +427,7 @@ fn join_can_be_repeated_and_keeps_edits() {
     assert_eq!(desk.ok(join), "paris is ready to start; nothing was changed\n");
     assert!(before == snapshot(desk.0.path()));
 
-    desk.edit("host/fenced.toml", "\"1s\"", "\"45s\"");
+    desk.edit("host/fenced.toml", "failover-after = \"1s\"", "failover-after = \"45s\"");
     let repeated = desk.json(join);
     assert_eq!(
         (&repeated["changed"], &repeated["kept"]),
@@ -578,10 +598,7 @@ fn the_options_of_a_ticket_belong_to_the_one_before_them() {
             created["tickets"].as_array().unwrap().iter().find(|ticket| ticket["name"] == name).unwrap();
         (ticket["acquire_after_ms"].as_u64().unwrap(), ticket["failover_ms"].as_u64().unwrap())
     };
-    assert!(
-        timers("db") == timers("app") && timers("db").0 == 15_000 && timers("db").1 <= 30_000,
-        "{created}"
-    );
+    assert!(timers("db") == timers("app") && timers("db").0 == 9800 && timers("db").1 <= 23_000, "{created}");
     let parsed = |name: &str| json!(desk.read(name).parse::<toml::Table>().unwrap());
     let formation = parsed("formation.toml");
     let member = parsed("hosts/lyon/member.toml");

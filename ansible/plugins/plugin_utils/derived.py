@@ -29,13 +29,21 @@ STRUCTURE = ("formation", "member", "ticket", "ticket-defaults", "resource", "or
 def keep(inventory: Inventory, running: Running | None, formation: Json, sites: list[Json]) -> Json:
     """Puts the recorded keys into the fresh drafts of `formation` and of all `sites`. Returns the new record."""
     record = {name: {"inputs": inputs(inventory, name), "tables": tables(name, formation, sites[0])} for name in parts(inventory)}
+    kill_within = record[SHARED]["tables"]["fenced"].get("kill-within")
+    # The short lease and its plans depend on each other, and end together once a cluster needs a longer lease.
+    if kill_within and not inventory.options["failover_within"]:
+        for part in record.values():
+            part["inputs"]["quick"] = True
     if not running or inventory.options["derive_again"]:
         return record
     text = text_of(inventory.directory / FILE)
     earlier = json.loads(text) if text else dict(guessed(inventory, record))
-    for name, part in record.items():
-        if earlier.get(name, {}).get("inputs") == part["inputs"]:
-            part["tables"] = earlier[name]["tables"]
+    kept = [name for name, part in record.items() if earlier.get(name, {}).get("inputs") == part["inputs"]]
+    for name in kept:
+        record[name]["tables"] = earlier[name]["tables"]
+    # The timers of a fresh part rely on it.
+    if kill_within and len(kept) < len(record):
+        record[SHARED]["tables"]["fenced"].setdefault("kill-within", kill_within)
     # It changes how the formation fails over, and members before 0.2.0 cannot read it.
     if "without-quorum" not in running.document.get("ticket-defaults", {}):
         record[SHARED]["tables"]["defaults"].pop("without-quorum", None)

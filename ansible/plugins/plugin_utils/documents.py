@@ -14,6 +14,8 @@ from .inventory import WORKLOADS, Inventory, Member
 from .running import Running
 from .tool import Tool
 
+LONG_LEASE = ("60s", "1m")
+
 
 @dataclass
 class Documents:
@@ -27,7 +29,7 @@ class Documents:
     def derive(cls, inventory: Inventory, running: Running | None, tool: Tool, has_crl: bool) -> Documents:
         with tempfile.TemporaryDirectory() as scratch:
             # With --json, the control node does not remember the scratch directory as its formation.
-            tool.read("create", f"--dir={scratch}", *create_arguments(inventory))
+            tool.read("create", f"--dir={scratch}", *create_arguments(inventory, running))
             formation = toml.parse(text_of(Path(scratch, "formation.toml")))
             hosts = {
                 name: {path.name: toml.parse(text_of(path)) for path in sorted(Path(scratch, "hosts", name).iterdir())}
@@ -50,9 +52,11 @@ class Documents:
         return cls(formation, hosts, record)
 
 
-def create_arguments(inventory: Inventory) -> list[str]:
-    # An upgrade of sitegate must not change the timers of a running formation.
-    options = {**inventory.options, "expire": inventory.options["expire"] or ("" if inventory.options["failover_within"] else "60s")}
+def create_arguments(inventory: Inventory, running: Running | None) -> list[str]:
+    # A formation keeps its long lease, and its new tickets get plans with time to spare.
+    lease = running.document.get("ticket-defaults", {}).get("expire") if running else None
+    keeps_lease = lease in LONG_LEASE and not (inventory.options["failover_within"] or inventory.options["derive_again"])
+    options = {**inventory.options, "expire": inventory.options["expire"] or (LONG_LEASE[0] if keeps_lease else "")}
     flags = ("failover_within", "expire", "fence_within")
     arguments = [f"--{flag.replace('_', '-')}={options[flag]}" for flag in flags if options[flag]]
     arguments += [f"--{member.role}={name}={','.join(member.addresses)}" for name, member in inventory.members.items()]

@@ -20,7 +20,7 @@ from lab.suites.application.wiki import GIVES_UP_S, PAGED_AFTER_S, UPLOADS, Wiki
 
 ROUTINE, MONITORING = Page(ROOT / "docs/routine.md"), Page(ROOT / "docs/monitoring.md")
 # What `create` promises for a lost site, and its `failover-after` for a unit.
-FAILOVER_S = 30
+FAILOVER_S = 17
 # For the services to start and the load balancer to notice.
 START_S = 15
 # A real host's firmware and kernel take at least so long.

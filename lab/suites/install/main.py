@@ -61,7 +61,7 @@ def verbatim(lab: InstallLab) -> None:
     for page, has in DAILY:
         lab.expect_healthy()
         lab.follow(page, has)
-    OPERATIONS.expect_shown("config apply", lab.follow(OPERATIONS, "config apply", {"$EDITOR": "sed -i /^expire/s/13s/20s/"}))
+    OPERATIONS.expect_shown("config apply", lab.follow(OPERATIONS, "config apply", {"$EDITOR": "sed -i /^expire/s/12s/20s/"}))
 
 
 def quick(lab: InstallLab) -> None:

@@ -16,8 +16,8 @@ from lab.rig.network import Network
 # What a busy machine explains.
 NO_OUTAGE_S = 1.5
 # `create` promises the takeover within the first. A command counts as started once it has run for the second.
-FAILOVER_S, START_S = 30, 1
-HEARTBEAT_S, JITTER_S = 1, 0.5
+FAILOVER_S, START_S = 17, 1
+HEARTBEAT_S, JITTER_S = 0.5, 0.5
 STATE = "/var/lib/sitegate"
 
 

@@ -216,6 +216,27 @@ def reboot(guest: Guest, method: str, message: str, before: str = "true") -> str
     return f"`{message}`, {reset}; {receipt_after_boot(guest, plan, module=None)}"
 
 
+def quick_reboot(guest: Guest, disk: str = "") -> str:
+    """The limits that `create` writes. The state directory is on the `disk`, which may be `frozen` or `hung`."""
+    plan = '{ driver = "reboot", within = "1s" }'
+    guest.boot()
+    guest.write("/etc/sitegate/fenced.toml", f'kill-within = "200ms"\n[resource.db]\nfence = [{plan}]')
+    guest.start_fenced()
+    arm(guest)
+    within_s = promised_s(guest)
+    guest.run("dd if=/dev/zero of=/var/lib/dirty bs=1M count=32")
+    deadline = arm(guest, 4)
+    if disk == "frozen":
+        guest.run("fsfreeze --freeze /var/lib")
+    elif disk == "hung":
+        # A byte a second, so that no request of the guest completes.
+        guest.control("block_set_io_throttle virtio0 1 0 0 0 0 0")
+        guest.send("sync &")
+    reset = is_reset(guest, deadline, within_s)
+    expect("sysrq: Resetting" in guest.console(), "the kernel did not log the reset")
+    return reset
+
+
 def contained(guest: Guest) -> str:
     """The default method never resets the host from a container, although root can write to the trigger there."""
     boot(guest, '{ driver = "reboot" }', module=None)
@@ -238,6 +259,9 @@ def contained(guest: Guest) -> str:
 STORIES: dict[str, Callable[[Guest], str]] = {
     "contained": contained,
     "reboot": partial(reboot, method="", message="sysrq: Resetting"),
+    "reboot-quick": quick_reboot,
+    "reboot-quick-frozen": partial(quick_reboot, disk="frozen"),
+    "reboot-quick-hung": partial(quick_reboot, disk="hung"),
     "reboot-sysrq": partial(reboot, method=', method = "sysrq"', message="sysrq: Resetting"),
     "reboot-syscall": partial(reboot, method=', method = "syscall"', message="reboot: Restarting system"),
     "reboot-fallback": partial(reboot, method="", message="reboot: Restarting system", before="mount --bind /dev/full /proc/sysrq-trigger"),

@@ -102,13 +102,13 @@ class MariadbLab(InstallLab):
     def shorten(self) -> None:
         for host in self.sites:
             host.edit(FENCED, 'recipe = "mariadb"', r'\g<0>, standby-timeout = "3s"')
-            host.edit(FENCED, '"reboot" }', '"reboot", within = "300ms" }')
+            host.edit(FENCED, '"reboot", within = "1s"', '"reboot", within = "300ms"')
             host.edit(FENCED, "^failover-after = .*", 'failover-after = "2s"')
             host.run("sitegate", "reload")
         self.do("$", "sitegate config show >short.toml")
         self.desk.edit(short := f"{DESK}/short.toml", "^expire = .*", f'expire = "{EXPIRE_S}s"\ntakeover-limit = 1000')
         self.desk.edit(short, "^acquire-after = .*", f'acquire-after = "{ACQUIRE_AFTER_S}s"')
-        self.desk.edit(short, "^formation = .*", '\\g<0>\nheartbeat = "400ms"\nrtt-max = "100ms"')
+        self.desk.edit(short, "^heartbeat = .*", 'heartbeat = "400ms"\nrtt-max = "100ms"')
         self.do("$", "sitegate config apply short.toml")
 
     def cut(self, one: Host, *others: Host) -> None:

@@ -1,9 +1,8 @@
 //! `sitegate ticket set`.
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use sitegate_api::StatusQuery;
 use sitegate_host::diagnostic::Period;
-use sitegate_host::errln;
 
 use super::sites::Sites;
 use super::{ChangeArgs, finish, releases};
@@ -12,28 +11,38 @@ use sitegate_setup::gate::parse_url;
 use sitegate_setup::ticket::draft::Base;
 use sitegate_setup::ticket::edit::SiteEdit;
 use sitegate_setup::ticket::http_check::HttpCheck;
+use sitegate_setup::ticket::retime::Wanted;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
 /// `sitegate ticket set`.
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("what").required(true).multiple(true).requires("ssh"))]
 pub(crate) struct SetTicketArgs {
-    /// The longest failover, from which the timers follow; a follower shares them with its leader
-    #[arg(long, value_name = "TIME", requires = "ssh", required_unless_present = "http_check")]
+    /// Use the timers that a new ticket would get; a follower shares them with its leader
+    #[arg(long, group = "what", conflicts_with = "failover_within")]
+    default_timers: bool,
+    /// The longest failover, from which the timers follow
+    #[arg(long, group = "what", value_name = "TIME")]
     failover_within: Option<Period>,
+    /// How long fencing may take before the host is reset
+    #[arg(long, group = "what", value_name = "TIME")]
+    fence_within: Option<Period>,
     /// Count the service as down when this URL fails at the holder; it has to answer there now
-    #[arg(long, value_name = "URL", requires = "ssh", value_parser = parse_url, conflicts_with = "failover_within")]
+    #[arg(long, group = "what", value_name = "URL", value_parser = parse_url)]
+    #[arg(conflicts_with_all = ["default_timers", "failover_within", "fence_within"])]
     http_check: Option<String>,
     #[command(flatten)]
     change: ChangeArgs,
 }
 
-pub(crate) async fn run(
-    SetTicketArgs { failover_within, http_check, change }: &SetTicketArgs,
-) -> Result<(), Failure> {
-    match failover_within {
-        Some(time) => retime(*time, change).await,
-        None => set_check(http_check.clone().unwrap_or_default(), change).await,
+pub(crate) async fn run(args: &SetTicketArgs) -> Result<(), Failure> {
+    let SetTicketArgs { default_timers, failover_within, fence_within, .. } = *args;
+    match &args.http_check {
+        Some(url) => set_check(url.clone(), &args.change).await,
+        None => {
+            retime(Wanted { failover_within, has_defaults: default_timers, fence_within }, &args.change).await
+        }
     }
 }
 
@@ -62,10 +71,10 @@ fn unchanged(summary: &str, change: &ChangeArgs) -> String {
 }
 
 /// A plan has to fit the timers at every moment, so shorter plans come before them, and longer ones after.
-async fn retime(failover_within: Period, change: &ChangeArgs) -> Result<(), Failure> {
+async fn retime(wanted: Wanted, change: &ChangeArgs) -> Result<(), Failure> {
     let (wait, old) = change.begin(false).await?;
     let status = client_of(wait.place.resolve()?).status(&StatusQuery::first(1)).await?;
-    releases::require(&status.members, (0, 4), "`ticket set`")?;
+    releases::require(&status.members, (0, 7), "this release's `ticket set`")?;
     let mut sites = Sites::find(&old.formation, &wait.place, change.dry_run)?;
     let base = Base {
         file: &old.file,
@@ -73,24 +82,20 @@ async fn retime(failover_within: Period, change: &ChangeArgs) -> Result<(), Fail
         fenced: sites.any_fenced()?,
         may_run_alone: false,
     };
-    let new = base.retime(&change.ticket, failover_within)?;
-    let is_tight = new.limits.is_tight;
+    let new = base.retime(&change.ticket, wanted, |units| sites.needs(units))?;
     let edit = SiteEdit { limits: Some(new.limits), ..SiteEdit::default() };
     let has_new_timers = new.formation != old.file.text();
     let is_changed = sites.check(&edit).await? || has_new_timers;
-    if is_tight {
-        errln!("warning: so short a failover leaves fencing no time to spare: a slow stop resets the host");
-    }
     if change.dry_run || !is_changed {
         return finish(&wait, &unchanged(&new.summary, change), is_changed, &[]);
     }
-    if is_tight {
+    if new.are_plans_first {
         sites.edit(&edit).await?;
     }
     if has_new_timers {
         change.apply(&wait, &old, new.formation.clone(), "set the timers of").await?;
     }
-    if !is_tight {
+    if !new.are_plans_first {
         sites.edit(&edit).await?;
     }
     sites.write_bundles(&new.formation);

@@ -11,6 +11,7 @@ use sitegate_member::tls::Credentials;
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs};
 use sitegate_setup::adopt::Preparation;
+use sitegate_setup::fence_needs::{FenceNeeds, Units};
 use sitegate_setup::pki::{HELM_UPGRADE, SetupDirectory};
 use sitegate_setup::risk::Risk;
 use sitegate_setup::rollout::follow::{follow_host, record};
@@ -102,6 +103,11 @@ impl<'a> Sites<'a> {
     /// Merges the hosts' files into the directory.
     pub(super) fn record(&self) {
         self.setup.iter().for_each(|setup| record(setup, &self.hosts));
+    }
+
+    /// What fencing needs at the sites that ssh has reached.
+    pub(super) fn needs(&self, units: &Units) -> FenceNeeds {
+        FenceNeeds::of(&self.reached.hosts, units)
     }
 
     /// The fenced.toml of some site, or an empty one.

@@ -35,7 +35,7 @@ fn confine(formation: &Formation, host: &str, is_site: bool) {
     if is_site {
         let head = "state-dir = \"fence-state\"\nruntime-dir = \"fence-run\"\ncontainment = \"tree\"\n\
                     [resource.db]\nlast-level-may-fail = true";
-        let changes = [("[resource.db]", head), ("{ driver = \"reboot\" },", "")];
+        let changes = [("[resource.db]", head), ("{ driver = \"reboot\", within = \"1s\" },", "")];
         edit(formation, &format!("hosts/{host}/fenced.toml"), &changes);
     }
 }
@@ -197,7 +197,8 @@ fn a_ticket_is_added_site_by_site_and_removed_again() {
     formation.wait_until_ready();
     let first = formation.ok("lyon", add);
     assert!(
-        first.contains("within 30 s of losing a site") && first.contains("once it is set up at paris too"),
+        first.contains("outages of up to 10 s change nothing")
+            && first.contains("once it is set up at paris too"),
         "{first}"
     );
     set_up_harmlessly(&formation, "paris");
@@ -228,7 +229,7 @@ fn a_follower_gets_timers_that_fit_its_plan_and_its_leaders() {
     let formation = Formation::start();
     let add = "ticket add app --command /bin/worker --with db --fence-within 40s --dry-run";
     let shown = formation.ok("lyon", add);
-    assert!(shown.contains("then 47 s for fencing") && shown.contains("db shares these timers"), "{shown}");
+    assert!(shown.contains("then 43 s for fencing") && shown.contains("db shares these timers"), "{shown}");
     let shown = formation.ok("lyon", &format!("{add} --failover-within 2m"));
     assert!(shown.contains("fails over within 120 s instead of"), "{shown}");
     formation.fails("lyon", &add.replace("db", "nope"), 2, &["no ticket is named `nope`"]);

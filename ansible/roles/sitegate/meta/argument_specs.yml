@@ -50,7 +50,7 @@ argument_specs:
         type: str
         default: ""
       sitegate_expire:
-        description: The lease, such as C(90s), if no failover time is given. By default, C(60s).
+        description: The lease, such as C(90s), if no failover time is given. By default, C(12s), or C(60s) with Pacemaker.
         type: str
         default: ""
       sitegate_fence_within:

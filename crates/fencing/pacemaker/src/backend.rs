@@ -84,9 +84,9 @@ impl Backend for PacemakerBackend {
     }
 
     fn review(&self, level: &Pacemaker, attempt: Attempt) -> BoxFuture<Review> {
-        let (rules, stop_time) = (rules(level), level.stop_time);
+        let (rules, limits) = (rules(level), (level.stop_time, level.within));
         let review = self.operation(level, attempt, move |cluster, tenure, until| async move {
-            cluster.review(&tenure.ticket, rules, stop_time, until).await
+            cluster.review(&tenure.ticket, rules, limits, until).await
         });
         Box::pin(async { review.await.unwrap_or_else(|why| Found::Failed { why: why.to_string() }.into()) })
     }

@@ -107,7 +107,8 @@ pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], context: CheckContext<'_
     // Reversed, so that the map keeps the first level of each resource.
     let limits: BTreeMap<&Name, Duration> =
         usages.iter().rev().filter_map(|usage| Some((usage.resource, usage.level_within?))).collect();
-    let level_of = |resource: &Name| limits.get(resource).copied();
+    let level_of =
+        |resource: &Name| limits.get(resource).copied().filter(|it| *it < Pacemaker::WITHIN_ENOUGH);
     let starts: BTreeMap<&Name, Duration> =
         usages.iter().filter_map(|usage| Some((usage.resource, usage.start_within?))).collect();
     let may_be_empty =
@@ -269,7 +270,7 @@ fn delayed(times: &Times, ticket: &Name, level: Duration) -> Option<String> {
     let (start, id) = times.slow_start.as_ref().filter(|(start, _)| *start + *stop > level)?;
     Some(format!(
         "{id} may take {} s to start, and Pacemaker begins no stop meanwhile. If the lease ends just then, the level `pacemaker` needs {} s, \
-         but allows only {} s before the next level runs. Raise the level's `within`, or lower the timeout: `pcs resource update {id} op start timeout=…`",
+         but allows only {} s before the next level runs. Raise the level's limit with `sitegate ticket set --fence-within`, or lower the timeout: `pcs resource update {id} op start timeout=…`",
         start.as_secs(),
         (*start + *stop).as_secs(),
         level.as_secs()
@@ -284,7 +285,7 @@ fn too_slow(times: &Times, ticket: &Name, level: Duration) -> Option<String> {
     let level = level.as_secs();
     Some(format!(
         "{id} may take {stop} s to stop, counting its demotion and the resources that must stop first, but the level `pacemaker` allows only {level} s \
-         before the next level runs. Raise the level's `within`, or lower the timeouts: `pcs resource update {id} op stop timeout=…` or `crm configure edit {id}`"
+         before the next level runs. Raise the level's limit with `sitegate ticket set --fence-within`, or lower the timeouts: `pcs resource update {id} op stop timeout=…` or `crm configure edit {id}`"
     ))
 }
 

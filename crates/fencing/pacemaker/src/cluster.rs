@@ -15,6 +15,7 @@ use crate::cached::Readings;
 use crate::change::{Change, What};
 use crate::drain::Marks;
 use crate::error::PacemakerError;
+use crate::measured::MeasuredStops;
 use crate::operator::Operator;
 use crate::proof::Scope;
 use crate::service::known::Services;
@@ -47,6 +48,7 @@ pub(crate) struct PacemakerCluster {
     /// Whether `sitegated` runs on another node. A fence then needs proof only for this one.
     is_deputy: bool,
     marks: Marks,
+    stops: MeasuredStops,
     /// The leases that this node had as a deputy, before it became the seat.
     inherited: BTreeMap<Name, Token>,
 }
@@ -127,6 +129,7 @@ impl PacemakerCluster {
             tools,
             is_deputy: !is_seat,
             marks,
+            stops: MeasuredStops::new(leases.parent().unwrap_or(leases)),
             inherited: inherited.iter().map(|(resource, lease)| (resource.clone(), lease.token)).collect(),
         }
     }

@@ -39,6 +39,7 @@ mod health;
 mod history;
 mod index;
 mod maintenance;
+mod measured;
 mod operator;
 mod probe;
 mod proof;

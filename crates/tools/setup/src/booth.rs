@@ -44,11 +44,9 @@ pub fn convert(
         let mut workload = Workload::new(&pacemaker::KIND, String::new());
         workload.options.stop_time = (!clusters.is_empty()).then(|| stop_time(clusters.values()));
         workload.options.may_be_empty = clusters.get(site).is_none_or(|it| !it.gates(ticket.as_str()));
-        let pace = Pace::Relaxed;
         tables::resource(
             workload.kind,
-            &workload.gate(ticket.as_str(), Some(choices.stop_within), pace, is_manual),
-            pace,
+            &workload.gate(ticket.as_str(), Some(choices.stop_within), Pace::Relaxed, is_manual),
         )
     };
     import_with(source, conf, choices, &Additions { plan: &plan, replaces_addresses: !clusters.is_empty() })
@@ -95,7 +93,7 @@ impl Migration<'_> {
             );
         }
         let needed = stop_time(clusters.values());
-        self.choices.stop_within = self.stop_within.unwrap_or(needed.within);
+        self.choices.stop_within = self.stop_within.unwrap_or(needed.within());
         let imported = convert(self.source, self.conf, &self.choices, &clusters)?;
         show(&imported);
         let mut file = Source::new(FORMATION_FILE, &*imported.formation);
@@ -153,7 +151,11 @@ impl Migration<'_> {
              Scripts that call `booth` or `geostore` now need the package sitegate-booth.\n{} holds the CA's key. No member needs it: keep it off them, and back it up.\n",
             tickets.collect::<String>(),
             self.choices.stop_within.get().as_secs(),
-            needed.cause,
+            needed.described(
+                self.choices.stop_within,
+                "--stop-within",
+                checked.tickets.iter().filter_map(|it| it.failover_last_ms).max()
+            ),
             self.conf.port,
             self.directory.join("pki/ca").display()
         ))

@@ -202,7 +202,11 @@ pub fn stop_time<'c>(clusters: impl IntoIterator<Item = &'c Cluster>) -> StopTim
         (seconds, cause)
     };
     let (seconds, cause) = clusters.into_iter().map(of_one).max().unwrap_or_default();
-    StopTime { time: Period::from_secs(seconds), within: Period::from_secs(seconds + TRANSITION_S), cause }
+    StopTime {
+        time: Period::from_secs(seconds),
+        without_reset: Period::from_secs(seconds + TRANSITION_S),
+        cause,
+    }
 }
 
 /// Gives the Pacemaker resources among `workloads` the timers that `clusters` need, unless `timing` has others.
@@ -257,9 +261,16 @@ mod tests {
             hosts: [].into(),
             addresses: Vec::new(),
         };
-        let StopTime { within, cause, .. } = stop_time(&[cluster(60, None), cluster(20, Some(90))]);
-        assert_eq!(within, Period::from_secs(115));
-        assert_eq!(cause, "db may take 20 s to stop, after waiting 90 s for a start of report");
+        let slow = stop_time(&[cluster(60, None), cluster(20, Some(90))]);
+        assert_eq!([slow.without_reset, slow.within()], [115, 60].map(Period::from_secs));
+        assert_eq!(
+            slow.described(slow.within(), "--fence-within", Some(91_200)),
+            "db may take 20 s to stop, after waiting 90 s for a start of report. A planned stop gets all of that time, and a lost \
+             ticket 60 s. `--fence-within 115s` avoids any reset, but a failover then takes about 147 s"
+        );
+        let quick = stop_time(&[cluster(20, None)]);
+        assert_eq!(quick.described(quick.within(), "", None), "db may take 20 s to stop");
+        assert_eq!(quick.within(), Period::from_secs(25));
     }
 
     #[test]

@@ -5,17 +5,21 @@ use std::io;
 use std::path::PathBuf;
 
 use serde_json::json;
+use sitegate_backend::config::load;
+use sitegate_backend::drivers::registry;
 use sitegate_check::Checked;
-use sitegate_config::parse_ticket;
+use sitegate_config::{FENCED_FILE, parse_ticket};
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
 
 use crate::cluster::{self, Cluster, Given, Subject};
-use crate::gate::fitted;
+use crate::fence_needs::{self, FenceNeeds};
 use crate::gate::tables::{MEMBERS_FOR_FAILOVER, check_label, described};
+use crate::gate::{HEARTBEAT_QUICK, fitted};
 use crate::pki::SetupDirectory;
 use crate::repack::{bundles_json, bundles_text};
-use crate::workload::{Pace, Workload};
+use crate::ssh::Reached;
+use crate::workload::Workload;
 use sitegate_terminal::ask::is_interactive;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
@@ -55,9 +59,9 @@ pub struct Adopted {
 /// The arguments are incomplete or contradict each other, the directory holds other files, or it cannot be
 /// written.
 pub fn run(args: &CreateArgs) -> Result<Option<Adopted>, Failure> {
-    let args = &with_clusters(completed(args.clone())?)?;
+    let args = &with_needs(with_clusters(completed(args.clone())?)?)?;
     let new = args.tickets.iter().zip(&args.workloads.0).collect();
-    let ((draft, formation), checked) = fitted(&args.timing, &new, |timers| {
+    let ((draft, formation), checked) = fitted(&args.timing, &new, HEARTBEAT_QUICK, |timers| {
         let draft = Draft::new(args, timers);
         draft.formation().map(|(text, checked)| ((draft, text), checked))
     })?;
@@ -98,11 +102,6 @@ pub fn run(args: &CreateArgs) -> Result<Option<Adopted>, Failure> {
     }
     if args.patroni.is_some() {
         warnings.push("replication between the clusters is asynchronous, so a failover loses the commits that the standby lacks".to_owned());
-    }
-    if draft.timers.pace == Pace::Tight && !draft.observes() {
-        warnings.push(
-            "so short a failover leaves fencing no time to spare: a slow stop resets the host".to_owned(),
-        );
     }
     if args.json {
         let tickets = checked.tickets.iter().map(|ticket| {
@@ -168,6 +167,27 @@ fn with_clusters(mut args: CreateArgs) -> Result<CreateArgs, Failure> {
     if !clusters.is_empty() {
         cluster::fit(&mut args.workloads.0, &mut args.timing, &clusters);
     }
+    Ok(args)
+}
+
+/// `args`, with what fencing needs at the sites. That matters only for timers without time to spare.
+fn with_needs(mut args: CreateArgs) -> Result<CreateArgs, Failure> {
+    let directory = SetupDirectory::new(&args.dir);
+    let written = args.sites.first().and_then(|site| directory.host(&site.name).ok());
+    let written = written.and_then(|host| load(&host.join(FENCED_FILE), &registry()).ok());
+    let has_hosts =
+        args.ssh.is_on() && !args.observe && args.workloads.0.iter().all(|it| !it.kind.spans_nodes);
+    let needs = match written.filter(|_| !args.observe) {
+        Some(fenced) => FenceNeeds::behind(&fenced),
+        None if has_hosts && args.timing.expire.is_none() => {
+            let mut reached = Reached::default();
+            reached.is_quiet = true;
+            args.sites.iter().try_for_each(|site| reached.reach(&args.ssh, &site.name, &site.addresses))?;
+            FenceNeeds::of(&reached.hosts, &fence_needs::units(args.tickets.iter().zip(&args.workloads.0)))
+        }
+        None => FenceNeeds::default(),
+    };
+    args.tickets.iter().zip(&mut args.workloads.0).for_each(|(ticket, workload)| needs.fit(ticket, workload));
     Ok(args)
 }
 

@@ -126,11 +126,11 @@ impl<'a> Join<'a> {
                 is_running,
             )?;
             if let Some(fenced) = fenced.as_ref().filter(|_| !is_running) {
-                refuse_unless_ready(fenced, !installation.has_store())?;
+                refuse_unless_ready(&args.config, fenced, !installation.has_store())?;
             }
         }
         if let Some(fenced) = fenced.as_ref().filter(|_| is_running && installation.changes_configuration()) {
-            refuse_unless_ready(&only_added(fenced, &args.config), true)?;
+            refuse_unless_ready(&args.config, &only_added(fenced, &args.config), true)?;
         }
         let drop_ins = fenced.as_ref().map(|fenced| DropIns::of(&args.config, fenced)).unwrap_or_default();
         let new = fenced

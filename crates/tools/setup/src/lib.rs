@@ -14,6 +14,7 @@ pub mod create;
 mod drafts;
 pub mod drop_ins;
 pub mod environment;
+pub mod fence_needs;
 mod fenced_file;
 pub mod gate;
 pub mod join;

@@ -33,6 +33,7 @@ mod snapshots;
 pub(crate) mod unit;
 
 use adoptable::Adoptable;
+pub(crate) use kind::KILL_WITHIN;
 pub use kind::{Gate, Kind, Pace, StopTime, TicketOptions, quoted};
 
 /// The program that runs an HTTP check.
@@ -100,6 +101,10 @@ impl Workload {
         (self.kind.flag == pacemaker::KIND.flag).then_some(&self.subject)
     }
 
+    pub(crate) fn is_unit(&self) -> bool {
+        self.kind.flag == unit::KIND.flag
+    }
+
     /// The workload under `ticket`. `fence_within` replaces the kind's usual limit.
     pub(crate) fn gate<'a>(
         &'a self,
@@ -114,9 +119,11 @@ impl Workload {
             options: &self.options,
             subject: &self.subject,
             kill_is_enough: &self.kill_is_enough,
+            is_chosen: fence_within.is_some(),
+            pace,
             fence_within: fence_within
-                .or(self.options.stop_time.as_ref().map(|it| it.within))
-                .unwrap_or((self.kind.fence_within)(pace)),
+                .or(self.options.stop_time.as_ref().map(StopTime::within))
+                .unwrap_or((self.kind.fence_within)(pace, &self.options.stop)),
         }
     }
 }

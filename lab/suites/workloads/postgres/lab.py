@@ -92,15 +92,15 @@ class PostgresLab(InstallLab):
             path.write_text(text)
 
         timers = {
-            "^formation = .*": '\\g<0>\nheartbeat = "300ms"\nrtt-max = "100ms"',
+            "^heartbeat = .*": 'heartbeat = "300ms"\nrtt-max = "100ms"',
             "^expire = .*": f'expire = "{expire_s}s"\ntakeover-limit = 1000',
             "^acquire-after = .*": f'acquire-after = "{acquire_after_s}s"',
         }
         plan = {
-            r"^\[resource": 'kill-within = "200ms"\nmonitor-every = "1s"\nstatus-every = "5s"\n[resource',
+            r"^\[resource": 'monitor-every = "1s"\nstatus-every = "5s"\n[resource',
             "^failover-after = .*": 'failover-after = "2s"',
             'within = "2s" }': f'within = "{level_ms}ms", standby-timeout = "2s" }}',
-            '"reboot" }': '"reboot", within = "300ms" }',
+            '"reboot", within = "1s"': '"reboot", within = "300ms"',
         }
         edit(self.shared / "desk/formation.toml", timers)
         for host in self.sites:

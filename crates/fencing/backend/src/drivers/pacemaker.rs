@@ -18,11 +18,15 @@ pub struct Pacemaker {
     pub allow_empty: bool,
     /// The longest stop that the level accepts without a warning; `None` if it was not derived from the cluster.
     pub stop_time: Option<Duration>,
+    /// The level's limit; zero in a hook.
+    pub within: Duration,
 }
 
 impl Pacemaker {
     /// The limit of a `start` without `within`. It ends earlier unless Pacemaker is at work.
     pub const START_WITHIN_MAX: Duration = Duration::from_hours(24);
+    /// A level of this length is enough, whatever the cluster's timeouts. Every failover waits for it, and most stops take seconds.
+    pub const WITHIN_ENOUGH: Duration = Duration::from_secs(60);
 }
 
 impl Settings for Pacemaker {
@@ -44,7 +48,8 @@ impl Settings for Pacemaker {
         let probe = keys.get("probe")?.is_some_and(Spanned::into_inner);
         let allow_empty = keys.get("allow-empty")?.is_some_and(Spanned::into_inner);
         let stop_time = keys.get::<Period>("stop-time")?.map(|it| it.into_inner().get().max(within));
-        Ok((Self { ticket: ticket.into_inner(), probe, allow_empty, stop_time }, within))
+        let stop_time = stop_time.map(|time| if within < Self::WITHIN_ENOUGH { time } else { Duration::MAX });
+        Ok((Self { ticket: ticket.into_inner(), probe, allow_empty, stop_time, within }, within))
     }
 
     fn hook(keys: &mut Keys<'_>) -> Result<Self, Reported> {
@@ -53,6 +58,7 @@ impl Settings for Pacemaker {
             probe: false,
             allow_empty: false,
             stop_time: None,
+            within: Duration::ZERO,
         })
     }
 

@@ -21,7 +21,8 @@ pub const SYSRQ_TRIGGER: &str = "/proc/sysrq-trigger";
 const INITIAL_NAMESPACES: [(&str, u64); 2] =
     [("/proc/self/ns/pid", 0xEFFF_FFFC), ("/proc/self/ns/user", 0xEFFF_FFFD)];
 /// How long a reboot may take to happen before the level counts as failed.
-const DEFAULT_WITHIN: Duration = Duration::from_secs(5);
+/// It suffices for reboot(2), which first shuts every device down.
+pub const DEFAULT_WITHIN: Duration = Duration::from_secs(5);
 /// A level may wait for the fence to be on disk for its limit divided by this number. A machine that reboots
 /// earlier has no record of that at its next start, and reboots again.
 const RECORD_SHARE: u32 = 5;
@@ -132,6 +133,11 @@ fn possible(method: RebootMethod) -> Found {
 /// Whether this process provably runs outside any container: in the initial PID and user namespaces.
 pub fn is_host() -> bool {
     INITIAL_NAMESPACES.iter().all(|(link, inode)| fs::metadata(link).is_ok_and(|found| found.ino() == *inode))
+}
+
+/// Whether only reboot(2) can reset this machine. In a container, that kills everything at once.
+pub fn is_reset_slow() -> bool {
+    is_host() && access(SYSRQ_TRIGGER, Access::EXISTS).is_err()
 }
 
 /// Whether this process has `CAP_SYS_BOOT`.

@@ -103,7 +103,7 @@ impl PacemakerCluster {
         &self,
         ticket: &Name,
         rules: ProofRules,
-        stop_time: Option<Duration>,
+        (stop_time, level): (Option<Duration>, Duration),
         until: Instant,
     ) -> Result<Review, PacemakerError> {
         if self.is_deputy {
@@ -113,6 +113,7 @@ impl PacemakerCluster {
             let cib = self.readings.cib().await?;
             let outdated =
                 stop_time.and_then(|it| outdated(&cib, &self.roster, self.services.delay(&cib, ticket), it));
+            let outdated = outdated.or(self.stops.outlasts(ticket, level).await);
             Ok(Review { outdated, ..review(&cib, ticket, rules.allow_empty).into() })
         })
         .await

@@ -76,6 +76,7 @@ impl PacemakerCluster {
                 }
                 pause(began).await;
             };
+            self.stops.note(ticket, began.elapsed()).await;
             let withheld = view.cib.tickets.get(ticket.as_str()).filter(|state| state.is_withheld());
             self.write(
                 tenure,

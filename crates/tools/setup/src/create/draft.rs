@@ -13,7 +13,7 @@ use sitegate_terminal::failure::Failure;
 
 use super::args::{CreateArgs, NewMember};
 use crate::gate::tables::{self, MEMBERS_FOR_FAILOVER, RUN_IF_ALONE};
-use crate::gate::{ACQUIRE_AFTER_MAX, Timers};
+use crate::gate::{ACQUIRE_AFTER_MAX, Timers, kill_within};
 use crate::pki::{NODES_DIRECTORY, PATRONI_DIRECTORY, SetupDirectory, member_toml};
 use crate::workload::{Gate, Kind, Pace, kubernetes, node, patroni, quoted};
 
@@ -75,9 +75,12 @@ impl<'a> Draft<'a> {
     }
 
     fn formation_toml(&self, acquire_after: &BTreeMap<&str, Period>) -> String {
-        let heartbeat =
-            self.timers.heartbeat_ms().map(|ms| format!("# A tenth of the lease.\nheartbeat = \"{ms}ms\"\n"));
-        let heartbeat = heartbeat.unwrap_or_default();
+        let heartbeat = self.timers.heartbeat().map_or_default(|it| {
+            format!(
+                "# A network outage may last for the lease, less three heartbeats.\nheartbeat = \"{}ms\"\n",
+                it.as_millis()
+            )
+        });
         let mut text = format!(
             r#"# /etc/sitegate/formation.toml: settings shared by all members. Once the formation runs, change them with
 # `sitegate config apply`. `sitegate check` shows the resulting failover times, and docs/configuration.md lists every key.
@@ -224,14 +227,17 @@ formation = "{}"
     fn plans(&self, site: Option<&NewMember>) -> String {
         let head = "# /etc/sitegate/fenced.toml: how this site starts, monitors, stops and fences each ticket's resources\n\
                     # (docs/fencing.md). After a change, run `sitegate check` and `sitegate reload`.\n";
-        let kill = if self.timers.pace == Pace::Tight { "kill-within = \"200ms\"\n" } else { "" };
+        let kill = kill_within(self.gates.len()).filter(|_| self.timers.pace == Pace::Quick);
+        let kill = kill.map_or_default(|it| format!("kill-within = \"{it}\"\n"));
         let containment = if self.is_in_pods() { "containment = \"tree\"\n" } else { "" };
-        let resource = |kind: &Kind, gate: &Gate<'_>| tables::resource(kind, gate, self.timers.pace);
         let watchdog = if self.has_node_tickets() { node::WATCHDOG } else { "" };
         let is_here = |gate: &Gate<'_>| {
             self.only_site(gate).zip(site).is_none_or(|(only, site)| only.name == site.name)
         };
-        format!("{head}{containment}{kill}{watchdog}{}", self.tables_of(is_here, "resource", resource))
+        format!(
+            "{head}{containment}{kill}{watchdog}{}",
+            self.tables_of(is_here, "resource", tables::resource)
+        )
     }
 
     fn member_toml(&self, member: &NewMember, role: Role) -> String {

@@ -9,8 +9,7 @@ use crate::workload::{KINDS, Workload};
 /// The options that set a new ticket's timers.
 #[derive(Clone, Debug, Args)]
 pub struct TimingArgs {
-    /// The longest failover, from which the timers follow [default: 30s, except with --pacemaker or
-    /// --kubernetes]
+    /// The longest failover, from which the timers follow [default: the shortest that rides out an outage of 10 s]
     #[arg(long, value_name = "TIME")]
     pub(crate) failover_within: Option<Period>,
     /// Set the lease instead: how long the holder keeps a ticket without quorum

@@ -1,11 +1,15 @@
 //! A new ticket's keys in the configuration files, and their summary for the user.
 
+use std::time::Duration;
+
 use sitegate_backend::drivers::kubernetes::{CANARY, is_label};
+use sitegate_backend::drivers::reboot;
 use sitegate_check::CheckedTicket;
 use sitegate_host::diagnostic::Period;
 use sitegate_host::few::few;
 
-use crate::workload::{CURL, Gate, Kind, Pace, TicketOptions, quoted};
+use super::timers::{HEARTBEATS_LOST, RESET_WITHIN};
+use crate::workload::{CURL, Gate, KILL_WITHIN, Kind, Pace, TicketOptions, quoted};
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
@@ -69,14 +73,14 @@ pub(crate) fn checks(kind: &Kind, gate: &Gate<'_>) -> String {
 }
 
 /// The keys of `[resource.TICKET]` in a site's fenced.toml.
-pub(crate) fn resource(kind: &Kind, gate: &Gate<'_>, pace: Pace) -> String {
+pub(crate) fn resource(kind: &Kind, gate: &Gate<'_>) -> String {
     let names = Vec::from_iter(gate.options.accepted.iter().map(|name| quoted(name))).join(", ");
     let accept = (!names.is_empty())
         .then(|| format!("# These findings are intended (docs/standby.md).\naccept = [{names}]\n"));
-    accept.unwrap_or_default() + &plan(kind, gate, pace)
+    accept.unwrap_or_default() + &plan(kind, gate)
 }
 
-fn plan(kind: &Kind, gate: &Gate<'_>, pace: Pace) -> String {
+fn plan(kind: &Kind, gate: &Gate<'_>) -> String {
     let failover = kind.failover_after.filter(|_| !gate.is_manual).map(|after| {
         format!(
             "# Hand the ticket to another site once `status` has found the service down for this long.\n\
@@ -84,7 +88,8 @@ fn plan(kind: &Kind, gate: &Gate<'_>, pace: Pace) -> String {
         )
     });
     let last_level = kind.on_nodes.is_none().then(|| {
-        let within = if pace == Pace::Tight { ", within = \"1s\"" } else { "" };
+        let is_quick = gate.pace == Pace::Quick && !gate.options.is_reset_slow;
+        let within = if is_quick { format!(", within = \"{RESET_WITHIN}\"") } else { String::new() };
         format!("  # The last level resets this host, without stopping services or syncing disks.\n  {{ driver = \"reboot\"{within} }},\n")
     });
     format!(
@@ -125,9 +130,7 @@ pub(crate) fn described(
             seconds(failover_ms),
             seconds(ticket.expire_ms),
             seconds(ticket.acquire_after_ms),
-            // An outage may start just before one heartbeat and end just after another, and the connection
-            // may have to be reopened.
-            ticket.expire_ms.saturating_sub(3 * heartbeat_ms) / 1000,
+            ticket.expire_ms.saturating_sub(u64::from(HEARTBEATS_LOST) * heartbeat_ms) / 1000,
             kind.short_outages,
             match gate.options {
                 TicketOptions { with: None, .. } => "ticket moves",
@@ -139,8 +142,17 @@ pub(crate) fn described(
         ),
     };
     let TicketOptions { with, after, http_check, stop_time, .. } = gate.options;
+    let failover_ms = ticket.and_then(|it| it.failover_last_ms);
+    let slower = |limit: Duration, least: Period, why: Option<String>| {
+        let why = why.filter(|_| gate.pace == Pace::Quick && failover_ms.is_some())?;
+        Some(format!("Slower    by {} s, {why}", limit.saturating_sub(least.get()).as_secs()))
+    };
+    let no_sysrq =
+        gate.options.is_reset_slow.then(|| "because a site's kernel has no sysrq for its reset".to_owned());
     let remarks: String = [
-        stop_time.as_ref().map(|it| format!("Timeouts  {}", it.cause)),
+        slower(gate.fence_within.get(), KILL_WITHIN, (kind.why_slower)(gate).filter(|_| !gate.is_chosen)),
+        slower(reboot::DEFAULT_WITHIN, RESET_WITHIN, no_sysrq),
+        stop_time.as_ref().map(|it| format!("Timeouts  {}", it.described(gate.fence_within, "--fence-within", failover_ms))),
         http_check.as_ref().map(|url| format!("Check     three failures of {url} in a row, 10 s apart, count as down")),
         with.as_ref().map(|leader| format!("With      it runs only where {leader} has started")),
         (!after.is_empty()).then(|| format!("After     it starts only once {} has started", few(after.iter()))),

@@ -53,7 +53,7 @@ pub(crate) async fn edit_site(
         writes.reverse();
     }
     if mode != EditMode::CheckFiles {
-        refuse_unless_ready(&added, true)?;
+        refuse_unless_ready(directory, &added, true)?;
     }
     refuse_without_curl(&local)?;
     if mode != EditMode::Edit {

@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 
 use serde::Deserialize;
 use sitegate_backend::config::Config as FenceConfig;
+use sitegate_backend::drivers::reboot::is_reset_slow;
 use sitegate_config::{FENCED_FILE, Local};
 use sitegate_fence::backends::registry;
 use sitegate_fence::watchdog::device::describe;
@@ -14,6 +15,8 @@ use sitegate_host::reload::Change;
 
 use super::error::{REPEAT, failed, refused};
 use crate::environment::{CONFIG_VARIABLE, SOCKET_VARIABLE};
+use crate::fence_needs::has_quick_reset;
+use crate::systemctl::suffix;
 use crate::workload::{self, CURL};
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
@@ -77,7 +80,11 @@ pub(super) fn only_added(fenced: &FenceConfig, directory: &Path) -> FenceConfig 
 }
 
 /// Refuses to give the fence daemon a resource that it would stop while it runs, or could not fence.
-pub(super) fn refuse_unless_ready(fenced: &FenceConfig, is_new: bool) -> Result<(), Failure> {
+pub(super) fn refuse_unless_ready(
+    directory: &Path,
+    fenced: &FenceConfig,
+    is_new: bool,
+) -> Result<(), Failure> {
     let mut obstacles = workload::obstacles(fenced, is_new);
     let can_prepare = ["systemd", "postgres", "replica"].iter().any(|driver| fenced.uses(driver));
     if can_prepare && !obstacles.is_empty() {
@@ -85,6 +92,10 @@ pub(super) fn refuse_unless_ready(fenced: &FenceConfig, is_new: bool) -> Result<
     }
     let watchdog = fenced.watchdog.as_ref().and_then(|watchdog| describe(&watchdog.device).err());
     obstacles.extend(watchdog.map(|error| error.to_string()));
+    if suffix(directory).is_some() && is_new && has_quick_reset(fenced) && is_reset_slow() {
+        let text = "this kernel has no sysrq, so a reset needs 5 s: run the command that has written the plan with --ssh, or with --expire";
+        obstacles.push(text.to_owned());
+    }
     if obstacles.is_empty() {
         return Ok(());
     }

@@ -53,7 +53,7 @@ impl Base<'_> {
                 let pace = if workload.kind.spans_nodes { Pace::Relaxed } else { Pace::Quick };
                 drafted(Timers { pace, expire: period(leader.expire) }).map_err(|error| invalid(&error))?
             }
-            None => fitted(timing, &[(ticket, workload)].into(), drafted)?,
+            None => fitted(timing, &[(ticket, workload)].into(), self.formation.heartbeat, drafted)?,
         };
         if self.formation.tickets.contains_key(ticket) {
             let asked = &workload.options;
@@ -93,7 +93,7 @@ impl Base<'_> {
         let is_manual = self.formation.members.len() < MEMBERS_FOR_FAILOVER
             || default("manual").and_then(Item::as_bool) == Some(true);
         let gate = workload.gate(name, timing.fence_within, timers.pace, is_manual);
-        let resource = tables::resource(kind, &gate, timers.pace);
+        let resource = tables::resource(kind, &gate);
         // A repeated command may find the tables in place, and must give the same result.
         let replaced = |file: &Source, parent, keys: &str| {
             with(&Source::new(file.file(), without(file, parent, name)?), parent, name, keys)
@@ -192,6 +192,6 @@ fn checked_ticket<'c>(checked: &'c Checked, name: &str) -> Option<&'c CheckedTic
     checked.tickets.iter().find(|ticket| ticket.name == name)
 }
 
-fn period(length: Duration) -> Period {
+pub(super) fn period(length: Duration) -> Period {
     Period::from_millis(u64::try_from(length.as_millis()).unwrap_or(u64::MAX))
 }

@@ -3,14 +3,15 @@
 use sitegate_host::diagnostic::{Period, Rejected};
 use sitegate_host::text::is_control;
 
-use super::kind::{Gate, Kind, kill_within, quoted};
+use super::kind::{Gate, KILL_WITHIN, Kind, quoted};
 
 pub(super) const KIND: Kind = Kind {
     flag: "command",
     value_name: "COMMAND",
     what: "a shell command that runs in the foreground, as root",
     parse,
-    fence_within: kill_within,
+    fence_within: |_, _| KILL_WITHIN,
+    why_slower: |_| None,
     spans_nodes: false,
     // Nothing restarts the command.
     failover_after: Some(Period::from_secs(1)),

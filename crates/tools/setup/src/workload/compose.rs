@@ -14,6 +14,7 @@ pub(super) const KIND: Kind = Kind {
     value_name: "FILE",
     what: "a project of Docker Compose, by its file",
     parse: |text| parse_file(text).map(|path| path.display().to_string()),
+    why_slower: |_| Some("because Docker has to end the containers".to_owned()),
     hooks,
     level,
     preparation: |gate| format!("install {} and its images, but do not start it", gate.subject),

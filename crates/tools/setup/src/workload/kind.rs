@@ -3,27 +3,26 @@
 use std::collections::BTreeSet;
 
 use sitegate_backend::config::Config as FenceConfig;
+use sitegate_backend::drivers::pacemaker::Pacemaker;
 use sitegate_host::diagnostic::{Period, Rejected};
 use sitegate_protocol::TicketName;
+
+use crate::fence_needs::Stop;
 
 /// Time for systemd or Pacemaker to restart a service.
 pub(super) const FAILOVER_AFTER: Option<Period> = Some(Period::from_secs(30));
 
-/// How fast a failover has to be.
+/// How much time to spare a failover has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pace {
-    /// The lease is given, and there is no target.
+    /// The lease is given, or must outlast a move within the site. Plans and `acquire-after` have time to spare.
     Relaxed,
-    /// The target leaves the plan some time to spare.
+    /// Fencing gets what it needs.
     Quick,
-    /// The target is so short that the plan has no time to spare.
-    Tight,
 }
 
 /// The time limit for a first level that only kills.
-pub(super) fn kill_within(pace: Pace) -> Period {
-    Period::from_secs(if pace == Pace::Tight { 1 } else { 2 })
-}
+pub(crate) const KILL_WITHIN: Period = Period::from_secs(2);
 
 /// A kind of workload: its flag, and the configuration that follows from it.
 #[derive(Debug)]
@@ -36,7 +35,9 @@ pub struct Kind {
     /// Validates and completes the flag's value.
     pub(crate) parse: fn(&str) -> Result<String, Rejected>,
     /// The usual time limit of the first fence level.
-    pub(crate) fence_within: fn(Pace) -> Period,
+    pub(crate) fence_within: fn(Pace, &Stop) -> Period,
+    /// Why that level gets more time than a kill needs, as in "for Docker"; `None` if it does not.
+    pub(crate) why_slower: fn(&Gate<'_>) -> Option<String>,
     /// Whether a site has several nodes. Its lease must then outlast a move of the active one, and it never
     /// runs alone.
     pub(crate) spans_nodes: bool,
@@ -79,6 +80,9 @@ pub struct Gate<'a> {
     pub(crate) subject: &'a str,
     pub(crate) kill_is_enough: &'a [String],
     pub(crate) fence_within: Period,
+    /// Whether the user has chosen `fence_within`.
+    pub(crate) is_chosen: bool,
+    pub(crate) pace: Pace,
     pub(crate) is_manual: bool,
     pub(crate) options: &'a TicketOptions,
 }
@@ -101,6 +105,10 @@ pub struct TicketOptions {
     /// How old a copy of files may be for its site to take over.
     pub(crate) max_lag: Option<Period>,
     pub(crate) stop_time: Option<StopTime>,
+    /// What it takes to stop a unit.
+    pub(crate) stop: Stop,
+    /// Whether a site's kernel lacks sysrq.
+    pub(crate) is_reset_slow: bool,
     /// Whether the ticket may gate nothing in a cluster.
     pub(crate) may_be_empty: bool,
 }
@@ -110,10 +118,36 @@ pub struct TicketOptions {
 pub struct StopTime {
     /// The sum of its timeouts.
     pub time: Period,
-    /// The time limit for the first fence level.
-    pub within: Period,
-    /// The cause of the limit, as a clause.
+    /// The time limit for the first fence level with which no stop ends in a reset.
+    pub without_reset: Period,
+    /// The cause of that limit, as a clause.
     pub cause: String,
+}
+
+impl StopTime {
+    /// The default time limit for the first fence level.
+    #[must_use]
+    pub fn within(&self) -> Period {
+        self.without_reset.min(Period::from_secs(Pacemaker::WITHIN_ENOUGH.as_secs()))
+    }
+
+    /// The cause, and how to avoid any reset if a level of `within` is shorter. `flag` sets that limit, and `failover_ms` follows
+    /// from it.
+    #[must_use]
+    pub fn described(&self, within: Period, flag: &str, failover_ms: Option<u64>) -> String {
+        let Self { without_reset, cause, .. } = self;
+        let more_s = without_reset.get().saturating_sub(within.get()).as_secs();
+        if more_s == 0 {
+            return cause.clone();
+        }
+        let failover = failover_ms
+            .map(|ms| format!(", but a failover then takes about {} s", ms.div_ceil(1000) + more_s));
+        format!(
+            "{cause}. A planned stop gets all of that time, and a lost ticket {} s. `{flag} {without_reset}` avoids any reset{}",
+            within.get().as_secs(),
+            failover.unwrap_or_default()
+        )
+    }
 }
 
 /// `text` as a TOML string.

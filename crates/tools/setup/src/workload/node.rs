@@ -21,7 +21,8 @@ timeout = \"10s\"
 
 pub(crate) const KIND: Kind = Kind {
     flag: "node-tickets",
-    fence_within: |_| Period::from_secs(3),
+    fence_within: |_, _| Period::from_secs(3),
+    why_slower: |_| None,
     spans_nodes: true,
     failover_after: None,
     short_outages: "change nothing",

@@ -15,7 +15,8 @@ pub(crate) const KIND: Kind = Kind {
     what: "a Pacemaker resource, group or clone",
     parse,
     // Three times Pacemaker's default timeout for a stop.
-    fence_within: |_| Period::from_secs(60),
+    fence_within: |_, _| Period::from_secs(60),
+    why_slower: |_| None,
     spans_nodes: true,
     failover_after: FAILOVER_AFTER,
     short_outages: "change nothing",
@@ -63,10 +64,13 @@ status = {{ pacemaker = {ticket}, within = "5s" }}
 
 fn level(Gate { ticket, fence_within, options, .. }: &Gate<'_>) -> String {
     let (remark, derived) = options.stop_time.as_ref().map_or_default(|it| {
-        (" `health` warns once its timeouts outgrow `stop-time`.", format!(r#", stop-time = "{}""#, it.time))
+        (
+            " Below 60 s, `health` warns once the timeouts outgrow `stop-time`.",
+            format!(r#", stop-time = "{}""#, it.time),
+        )
     });
     format!(
-        r#"  # `within` must exceed the slowest stop in the cluster.{remark}
+        r#"  # A stop that takes longer than `within` ends in a reset.{remark}
   {{ driver = "pacemaker", ticket = {}, within = "{fence_within}"{derived}{} }},
 "#,
         quoted(ticket),

@@ -18,7 +18,8 @@ pub(crate) const KIND: Kind = Kind {
     value_name: "FILE",
     what: "a Patroni cluster, by its configuration file",
     parse,
-    fence_within: |_| Period::from_secs(5),
+    fence_within: |_, _| Period::from_secs(5),
+    why_slower: |_| None,
     spans_nodes: true,
     // Patroni's own failover comes first, and takes its `ttl` of 30 s.
     failover_after: Some(Period::from_secs(60)),

@@ -3,7 +3,7 @@
 use sitegate_backend::drivers::postgres::{PROGRAM, parse_data_dir};
 use sitegate_host::diagnostic::Period;
 
-use super::kind::{Gate, Kind, kill_within, quoted};
+use super::kind::{Gate, KILL_WITHIN, Kind, quoted};
 use super::replica;
 
 pub(super) mod adoption;
@@ -16,7 +16,8 @@ pub(super) const KIND: Kind = Kind {
     value_name: "DIRECTORY",
     what: "a PostgreSQL primary, by its data directory; the other site runs its standby",
     parse: |text| parse_data_dir(text).map(|path| path.display().to_string()),
-    fence_within: kill_within,
+    fence_within: |_, _| KILL_WITHIN,
+    why_slower: |_| None,
     spans_nodes: false,
     // Nothing else restarts the server, so this only has to outlast a short stall.
     failover_after: Some(Period::from_secs(10)),

@@ -11,7 +11,7 @@ use sitegate_host::diagnostic::Period;
 use sitegate_replica::recipe::{Server, levels};
 
 use super::adoptable::{Adoptable, Expected, LastLease, Service};
-use super::kind::{Gate, Kind, kill_within, quoted};
+use super::kind::{self, Gate, Kind, quoted};
 use crate::changes::change::Change;
 use crate::changes::errors::Errors;
 
@@ -26,7 +26,8 @@ pub(super) const RECIPE: Kind = Kind {
     value_name: "DIRECTORY",
     what: "",
     parse: |text| parse_data_dir(text).map(|path| path.display().to_string()),
-    fence_within: kill_within,
+    fence_within: |_, _| kind::KILL_WITHIN,
+    why_slower: |_| None,
     spans_nodes: false,
     failover_after: Some(Period::from_secs(10)),
     short_outages: "move nothing",

@@ -6,7 +6,8 @@ use sitegate_backend::config::{Config as FenceConfig, Resource};
 use sitegate_backend::drivers::systemd::{Systemd, UnitName, with_kind};
 use sitegate_host::diagnostic::{Period, Rejected};
 
-use super::kind::{FAILOVER_AFTER, Gate, Kind, Pace, quoted};
+use super::kind::{FAILOVER_AFTER, Gate, KILL_WITHIN, Kind, Pace, quoted};
+use crate::fence_needs::Stop;
 use crate::systemctl::UnitState;
 
 pub(super) mod adoption;
@@ -17,7 +18,8 @@ pub(super) const KIND: Kind = Kind {
     value_name: "UNIT",
     what: "a systemd unit, such as mydb.service",
     parse,
-    fence_within: |pace| Period::from_secs(if pace == Pace::Relaxed { 15 } else { 8 }),
+    fence_within,
+    why_slower,
     spans_nodes: false,
     failover_after: FAILOVER_AFTER,
     short_outages: "change nothing",
@@ -33,6 +35,24 @@ pub(super) const KIND: Kind = Kind {
     usual_subject: None,
     on_nodes: None,
 };
+
+pub(crate) const fn fence_within(pace: Pace, stop: &Stop) -> Period {
+    match (pace, stop) {
+        (Pace::Relaxed, _) => Period::from_secs(15),
+        (Pace::Quick, Stop::Kill) => KILL_WITHIN,
+        (Pace::Quick, _) => Period::from_secs(8),
+    }
+}
+
+fn why_slower(Gate { ticket, subject, options, .. }: &Gate<'_>) -> Option<String> {
+    match &options.stop {
+        Stop::Kill => None,
+        Stop::Unknown => Some(format!(
+            "in case {subject} has stop commands; `sitegate ticket set {ticket} --default-timers --ssh` finds out"
+        )),
+        Stop::Commands(unit) => Some(format!("because a kill is not enough to stop {unit}")),
+    }
+}
 
 fn parse(text: &str) -> Result<String, Rejected> {
     let unit = with_kind(text);

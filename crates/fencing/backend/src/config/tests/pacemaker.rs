@@ -12,10 +12,16 @@ fn with(resources: &str) -> Result<Config, ConfigError> {
 fn reads_tickets_of_pacemaker() {
     let config = with(&format!("{START}\nfence = [{LEVEL}]")).unwrap();
     let resource = &config.resources[&db()];
-    let ticket = Name::new("ticket-A").unwrap();
-    let settings = Pacemaker { ticket: ticket.clone(), probe: false, allow_empty: false, stop_time: None };
+    let (ticket, within) = (Name::new("ticket-A").unwrap(), Duration::from_secs(20));
+    let settings = Pacemaker {
+        ticket: ticket.clone(),
+        probe: false,
+        allow_empty: false,
+        stop_time: None,
+        within: Duration::ZERO,
+    };
     assert_eq!(resource.start.as_ref().unwrap().driver.settings(), Some(&settings));
-    assert_eq!(levels(&resource.plan.levels), [(settings, Duration::from_secs(20))]);
+    assert_eq!(levels(&resource.plan.levels), [(Pacemaker { within, ..settings }, within)]);
     assert_eq!(config.cluster_tickets("pacemaker"), [(db(), ticket)].into());
 }
 
