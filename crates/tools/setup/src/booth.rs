@@ -241,7 +241,9 @@ impl Predecessor for Booth<'_> {
             let earlier = it.units.first().filter(|_| it.active.is_empty() && !self.is_site(host));
             self.order(host, Action::Start { units: it.active.iter().chain(earlier).cloned().collect() })
                 .map(drop)
-        })
+        })?;
+        // This waits, and must not hold back a site whose lease is running.
+        hosts.iter().try_for_each(|host| self.order(host, Action::RestoreOrders).map(drop))
     }
 }
 

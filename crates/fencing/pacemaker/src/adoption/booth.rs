@@ -16,6 +16,9 @@ use crate::view::Resource;
 
 mod ties;
 
+/// How long Pacemaker may take to start booth, behind whatever else it is doing.
+const START_WITHIN: &str = "300s";
+
 /// The resources that run booth with the configuration `instance`.
 fn resources(reading: &Reading<'_, '_>, instance: &str) -> Vec<String> {
     let all = reading.index.all("primitive").filter(|(_, it)| it.attribute("type") == Some("booth-site"));
@@ -45,7 +48,7 @@ fn switch(store: &Store, instance: &str, is_enabled: bool) -> io::Result<Changes
         let roles = resources.iter().map(|id| Edit::from(Action::TargetRole { resource: id.clone(), role }));
         // No constraint may name booth while it is disabled.
         let (constraints, edits) = if is_enabled {
-            (Vec::new(), Vec::from_iter(roles.chain(ties::restore(reading, &resources))))
+            (Vec::new(), Vec::from_iter(roles.chain(ties::restore(reading, &resources, "rsc_colocation"))))
         } else {
             let (constraints, edits) = ties::remove(reading, &resources);
             (constraints, Vec::from_iter(edits.into_iter().chain(roles)))
@@ -83,12 +86,36 @@ pub fn survey(instance: &str) -> io::Result<Changes> {
     }
 }
 
-/// Enables or disables the resources, restores or removes their constraints, and does not wait.
+/// Disables the resources and removes their constraints, or enables them and restores their colocations. It does not wait.
 ///
 /// # Errors
 /// Pacemaker refuses a change.
 pub fn set_enabled(instance: &str, is_enabled: bool) -> io::Result<()> {
     switch(&Store::live(), instance, is_enabled).map(drop)
+}
+
+/// Restores the orders once booth runs. An order after a resource that has yet to start would restart the service.
+///
+/// # Errors
+/// Booth does not start, or Pacemaker refuses a change.
+pub fn restore_orders(instance: &str) -> io::Result<()> {
+    let store = Store::live();
+    let (booth, edits) = store.read(|reading| {
+        let booth = resources(reading, instance);
+        let edits = ties::restore(reading, &booth, "rsc_order");
+        Ok((booth, edits))
+    })?;
+    if edits.is_empty() {
+        return Ok(());
+    }
+    store.run("crm_resource", &["--wait", "--timeout", START_WITHIN], "")?;
+    let idle = store.simulate()?;
+    match booth.iter().find(|id| !idle.any(id, |it| it.active)) {
+        Some(id) => Err(io::Error::other(format!(
+            "{id} does not start, so the orders that name it are not restored; its meta attributes have them"
+        ))),
+        None => store.apply(&edits),
+    }
 }
 
 /// Extends each lease that the CIB knows of by its length in `leases`. Booth would revoke one that has ended while it was stopped.

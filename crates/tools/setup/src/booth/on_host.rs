@@ -45,6 +45,8 @@ pub(super) enum Action {
     Start {
         units: Vec<String>,
     },
+    /// Wait until booth runs, and restore the orders that name it.
+    RestoreOrders,
 }
 
 /// The result of a survey.
@@ -102,6 +104,12 @@ impl Order {
                     ));
                 }
                 stop_daemons(directory)?;
+            }
+            Action::RestoreOrders => {
+                self.edits_cluster
+                    .then(|| booth::restore_orders(&self.instance))
+                    .transpose()
+                    .map_err(failed)?;
             }
             Action::Start { units } => {
                 self.edits_cluster

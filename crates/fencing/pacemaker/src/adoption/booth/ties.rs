@@ -57,12 +57,13 @@ pub(super) fn remove(reading: &Reading<'_, '_>, booth: &[String]) -> (Vec<String
     (ids, edits)
 }
 
-/// Undoes [`remove`].
-pub(super) fn restore(reading: &Reading<'_, '_>, booth: &[String]) -> Vec<Edit> {
+/// Undoes [`remove`] for the constraints of this `kind`, such as `rsc_order`.
+pub(super) fn restore(reading: &Reading<'_, '_>, booth: &[String], kind: &str) -> Vec<Edit> {
     let sets =
         booth.iter().filter_map(|id| reading.resource(id)).flat_map(|it| children(it, "meta_attributes"));
     let restore = |pair: Node<'_, '_>| {
         let (id, saved) = (pair.attribute("id")?.strip_prefix(SAVED)?, pair.attribute("value")?);
+        saved.strip_prefix('<')?.strip_prefix(kind)?;
         Some([
             Action::Delete(format!("//constraints/*[@id='{id}']")),
             Action::Merge {
@@ -98,5 +99,22 @@ mod tests {
             Vec::from_iter(paths),
             ["save", "*[@id='plain']", "save", "*[@id='chain']/resource_set/resource_ref[@id='booth']"]
         );
+    }
+
+    #[test]
+    fn orders_and_colocations_are_restored_apart() {
+        let saved =
+            |id: &str, kind| format!("<nvpair id='{SAVED}{id}' value='&lt;{kind} id=\"{id}\"/&gt;'/>");
+        let pairs = saved("after", "rsc_order") + &saved("with", "rsc_colocation");
+        let cib = format!(
+            "<cib><configuration><resources><primitive id='booth'><meta_attributes>{pairs}</meta_attributes></primitive></resources></configuration></cib>"
+        );
+        for (kind, id) in [("rsc_order", "after"), ("rsc_colocation", "with")] {
+            let edits = read(&cib, &[], |it| Ok(restore(it, &["booth".to_owned()], kind))).unwrap();
+            assert_eq!(
+                (edits.len(), &edits[0].action),
+                (3, &Action::Delete(format!("//constraints/*[@id='{id}']")))
+            );
+        }
     }
 }
