@@ -300,8 +300,8 @@ def reload_database(wiki: Wiki, holder: Host, standby: Host) -> None:
 
 
 def change_failover_time(wiki: Wiki, *_: Host) -> None:
-    for seconds in (20, FAILOVER_S):
-        said = wiki.lab.follow(ROUTINE, "--failover-within", {"20s": f"{seconds}s"})
+    for option, seconds in (("--failover-within", 20), ("--default-timers", FAILOVER_S)):
+        said = wiki.lab.follow(ROUTINE, option)
         expect("db and its followers fail over within" in said, f"the command names the new time: {said}")
 
         def is_forecast(seconds: int = seconds) -> bool:

@@ -83,7 +83,8 @@ def set_up_on_disk(lab: Clusters) -> str:
 def on_disk(lab: Clusters) -> None:
     command = set_up_on_disk(lab)
     with lab.without_gap(db="paris"):
-        lab.do("$", command, says="disk may take 300 s to stop", within_s=SLOW_S)
+        said = lab.do("$", command, says="disk may take 300 s to stop", within_s=SLOW_S)
+    expect("Fencing has 60 s" in said and "avoids any reset" in said, f"the summary explains the limit of fencing: {said}")
     lab.move_to("lyon")
     node = lab.active()
     listed = node.sh("ln -s /usr/bin/sitegate /run/booth && /run/booth list")
@@ -102,8 +103,10 @@ def on_disk_with_faults(lab: Clusters) -> None:
         expect(all(' id="after-booth"' in it for it in lab.configuration()), "the order is back")
         lab.do("$", f"mv booth.conf.good booth.conf; {command}", says="SITEGATE OK", within_s=SLOW_S)
         lab.pcs("resource update disk op demote timeout=200s", "lyon")
+        lab.do("$", "sitegate ticket set db --fence-within 40s --ssh", says="then 50 s for fencing")
         lab.expect_problem("plan-outdated", "650 s until disk has stopped")
-        lab.pcs("resource update disk op demote timeout=90s", "lyon")
+        # A level of 60 s is enough for any timeouts.
+        lab.do("$", "sitegate ticket set db --fence-within 60s --ssh", says="then 70 s for fencing")
         lab.expect_healthy()
     (lab.host_of("mydb") or lab.active()).end()
     until("Pacemaker has fenced the node", lambda: lab.shot, PATIENCE_S)

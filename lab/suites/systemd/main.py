@@ -37,7 +37,7 @@ exec -a "daemon-$1" python3 -c '
 import mmap, os, sys, time
 opened, memory = os.open(sys.argv[2], os.O_RDWR), os.memfd_create("large")
 os.write(memory, bytes(1 << 28))
-maps = [mmap.mmap(memory, 0, mmap.MAP_SHARED | mmap.MAP_POPULATE) for _ in range(900)]
+maps = [mmap.mmap(memory, 0, mmap.MAP_SHARED | mmap.MAP_POPULATE) for _ in range(300)]
 open("/run/" + sys.argv[1] + ".large", "w").close()
 time.sleep(100000)' "$@"
 """

@@ -1,8 +1,11 @@
 //! `sitegate ticket set`.
 
+use std::time::Duration;
+
 use clap::{ArgGroup, Args};
-use sitegate_api::StatusQuery;
+use sitegate_api::{ApplyRequest, Client, Progress, RefusalCode, StatusQuery};
 use sitegate_host::diagnostic::Period;
+use tokio::time::{sleep, timeout};
 
 use super::sites::Sites;
 use super::{ChangeArgs, finish, releases};
@@ -14,6 +17,9 @@ use sitegate_setup::ticket::http_check::HttpCheck;
 use sitegate_setup::ticket::retime::Wanted;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
+
+const PLANS_KNOWN_WITHIN: Duration = Duration::from_secs(15);
+const ASK_EVERY: Duration = Duration::from_secs(1);
 
 /// `sitegate ticket set`.
 #[derive(Debug, Args)]
@@ -73,7 +79,8 @@ fn unchanged(summary: &str, change: &ChangeArgs) -> String {
 /// A plan has to fit the timers at every moment, so shorter plans come before them, and longer ones after.
 async fn retime(wanted: Wanted, change: &ChangeArgs) -> Result<(), Failure> {
     let (wait, old) = change.begin(false).await?;
-    let status = client_of(wait.place.resolve()?).status(&StatusQuery::first(1)).await?;
+    let client = client_of(wait.place.resolve()?);
+    let status = client.status(&StatusQuery::first(1)).await?;
     releases::require(&status.members, (0, 7), "this release's `ticket set`")?;
     let mut sites = Sites::find(&old.formation, &wait.place, change.dry_run)?;
     let base = Base {
@@ -91,6 +98,7 @@ async fn retime(wanted: Wanted, change: &ChangeArgs) -> Result<(), Failure> {
     }
     if new.are_plans_first {
         sites.edit(&edit).await?;
+        await_plans(&client, &new.formation).await;
     }
     if has_new_timers {
         change.apply(&wait, &old, new.formation.clone(), "set the timers of").await?;
@@ -100,4 +108,24 @@ async fn retime(wanted: Wanted, change: &ChangeArgs) -> Result<(), Failure> {
     }
     sites.write_bundles(&new.formation);
     finish(&wait, &new.summary, true, &[])
+}
+
+/// Waits until the sites accept `formation`. An active node learns of its deputies' shorter plans only from their next polls.
+async fn await_plans(client: &Client, formation: &str) {
+    let request = ApplyRequest { text: Some(formation.to_owned()), dry_run: true, ..ApplyRequest::default() };
+    let is_refused = async || {
+        let mut lines = client.apply_config(&request).await.ok()?;
+        loop {
+            if let Progress::Refused { code, .. } = lines.next_with_json().await.ok()??.0 {
+                return (code == RefusalCode::CheckFailed).then_some(());
+            }
+        }
+    };
+    let accepted = async {
+        while is_refused().await.is_some() {
+            sleep(ASK_EVERY).await;
+        }
+    };
+    // The real request reports a refusal that lasts.
+    drop(timeout(PLANS_KNOWN_WITHIN, accepted).await);
 }

@@ -10,19 +10,7 @@ use sitegate_fence::backends::systemd::slow_stop;
 use sitegate_protocol::TicketName;
 
 use crate::ssh::Host;
-use crate::workload::{KILL_WITHIN, Workload};
-
-/// What it takes to stop a unit, from the quickest to the slowest.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Stop {
-    /// A kill of its processes.
-    Kill,
-    /// No host was asked, or one could not tell.
-    #[default]
-    Unknown,
-    /// This member has stop commands, or is a mount.
-    Commands(String),
-}
+use crate::workload::{KILL_WITHIN, Stop, Workload};
 
 /// The unit of each ticket, with its `kill-is-enough`.
 pub type Units = BTreeMap<String, (String, Vec<String>)>;

@@ -34,7 +34,7 @@ pub(crate) mod unit;
 
 use adoptable::Adoptable;
 pub(crate) use kind::KILL_WITHIN;
-pub use kind::{Gate, Kind, Pace, StopTime, TicketOptions, quoted};
+pub use kind::{Gate, Kind, Pace, Stop, StopTime, TicketOptions, quoted};
 
 /// The program that runs an HTTP check.
 pub(crate) const CURL: &str = "/usr/bin/curl";

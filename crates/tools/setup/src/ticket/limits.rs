@@ -6,10 +6,10 @@ use sitegate_host::diagnostic::{ConfigError, Period, Source};
 use toml_edit::{Item, TableLike, value};
 
 use crate::drafts::editable;
-use crate::fence_needs::{FenceNeeds, Stop};
+use crate::fence_needs::FenceNeeds;
 use crate::gate::{RESET_WITHIN, kill_within};
 use crate::join::kill_is_enough::levels;
-use crate::workload::{Pace, unit};
+use crate::workload::{Pace, Stop, unit};
 
 /// The new limits of a group's plans.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

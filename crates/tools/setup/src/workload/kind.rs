@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use serde::{Deserialize, Serialize};
 use sitegate_backend::config::Config as FenceConfig;
 use sitegate_backend::drivers::pacemaker::Pacemaker;
 use sitegate_host::diagnostic::{Period, Rejected};
 use sitegate_protocol::TicketName;
-
-use crate::fence_needs::Stop;
 
 /// Time for systemd or Pacemaker to restart a service.
 pub(super) const FAILOVER_AFTER: Option<Period> = Some(Period::from_secs(30));
@@ -19,6 +18,18 @@ pub enum Pace {
     Relaxed,
     /// Fencing gets what it needs.
     Quick,
+}
+
+/// What it takes to stop a unit, from the quickest to the slowest.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Stop {
+    /// A kill of its processes.
+    Kill,
+    /// No host was asked, or one could not tell.
+    #[default]
+    Unknown,
+    /// This member has stop commands, or is a mount.
+    Commands(String),
 }
 
 /// The time limit for a first level that only kills.

@@ -6,8 +6,7 @@ use sitegate_backend::config::{Config as FenceConfig, Resource};
 use sitegate_backend::drivers::systemd::{Systemd, UnitName, with_kind};
 use sitegate_host::diagnostic::{Period, Rejected};
 
-use super::kind::{FAILOVER_AFTER, Gate, KILL_WITHIN, Kind, Pace, quoted};
-use crate::fence_needs::Stop;
+use super::kind::{FAILOVER_AFTER, Gate, KILL_WITHIN, Kind, Pace, Stop, quoted};
 use crate::systemctl::UnitState;
 
 pub(super) mod adoption;
