@@ -50,6 +50,17 @@ async fn refusal(client: &Client, token: Token) -> Refusal {
 }
 
 #[tokio::test]
+async fn a_client_that_polls_the_deadlines_learns_of_a_new_limit() {
+    let mut site = Site::new();
+    configure_two_at_once(&site, &[("db", "60s"), ("slowest", "90s")]);
+    let (client, _events) = site.up().await;
+    let mut known = client.status().await.unwrap();
+    configure_two_at_once(&site, &[("db", "40s"), ("slowest", "90s")]);
+    site.reload().await;
+    assert!(!known.take_over(&client.deadlines().await.unwrap()));
+}
+
+#[tokio::test]
 async fn a_wrong_file_changes_nothing() {
     let mut site = Site::new();
     site.configure(&table(&site, "db", "first", "60s"));

@@ -54,14 +54,14 @@ impl StatusSource<'_> {
         let mut hasher = DefaultHasher::new();
         let mut cohorts = BTreeMap::new();
         let deadman = self.pump.deadman();
-        self.machine.role.is_seat.hash(&mut hasher);
+        (self.machine.role.is_seat, self.config.all_fenced_within(None)).hash(&mut hasher);
         for (name, View { mut state, .. }) in deadman.views() {
             let cohort = deadman.cohort_of(name);
             if let (State::Armed { deadline, .. }, Some(id)) = (&mut state, cohort) {
                 cohorts.insert(id, mem::replace(deadline, SHARED));
             }
-            let spans_cluster = self.config.resources[name].plan.spans_cluster();
-            (name, state, cohort, spans_cluster).hash(&mut hasher);
+            let plan = &self.config.resources[name].plan;
+            (name, state, cohort, plan.spans_cluster(), self.config.plan_within(plan)).hash(&mut hasher);
         }
         let boot_id = self.machine.boot_id.clone();
         let now = leases::now();
