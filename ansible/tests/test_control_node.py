@@ -127,6 +127,19 @@ class Formation(unittest.TestCase):
             self.assertIn("without-quorum", converge(self.inventory(), check_mode=False)["formation"])
             self.assertEqual(self.failover_after()["job"], "1s")
 
+    def test_a_new_formation_is_quick_and_a_running_one_keeps_its_lease(self):
+        def lease():
+            return tomllib.loads(converge(self.inventory(), check_mode=False)["formation"])["ticket-defaults"]["expire"]
+
+        self.assertEqual(lease(), "12s")
+        self.options["formation_settings"] = {"heartbeat": "2s"}
+        self.start()
+        self.options["formation_settings"] = {}
+        self.options["tickets"] = {**self.options["tickets"], "new": {"command": "/bin/new"}}
+        self.assertEqual(lease(), "1m")
+        self.options["derive_again"] = "true"
+        self.assertEqual(lease(), "12s")
+
     def test_a_run_leaves_the_remembered_formation_alone(self):
         home = Path(self.enterContext(tempfile.TemporaryDirectory()))
         with mock.patch.dict(os.environ, XDG_CONFIG_HOME=str(home)):

@@ -22,6 +22,10 @@ SHARED = ""
 TIMING = ("failover_within", "expire", "fence_within")
 # The role removes these from a manual ticket.
 ONLY_FOR_LEASES = ("acquire-after", "failover-after")
+# The lease that `sitegate create` writes by default.
+QUICK_LEASE = "12s"
+# Keys of the inventory that `sitegate create` does not see, and that may not fit its default timers.
+NEED_SPARE_TIME = ("fence", "resource", "watchdog", "kill-within", "concurrency", "heartbeat", "rtt-max", "max-clock-drift")
 # These follow from the members or the tickets, and are never kept.
 STRUCTURE = ("formation", "member", "ticket", "ticket-defaults", "resource", "order")
 
@@ -54,6 +58,17 @@ def keep(inventory: Inventory, running: Running | None, formation: Json, sites: 
                     del table[key]
                 table.update(part["tables"][place])
     return record
+
+
+def is_quick(inventory: Inventory, running: Running | None) -> bool:
+    """Whether the timers have no time to spare, unless the inventory names some. A running formation keeps the kind that it has."""
+    if running and not inventory.options["derive_again"]:
+        if text := text_of(inventory.directory / FILE):
+            return "quick" in json.loads(text)[SHARED]["inputs"]
+        return bool(running.document.get("ticket-defaults", {}).get("expire") == QUICK_LEASE)
+    tables = [inventory.options["formation_settings"], *(ticket.get("fenced", {}) for ticket in inventory.tickets.values())]
+    tables += [host.settings["fenced"] for member in inventory.members.values() for host in member.present]
+    return not any(key in table for table in tables for key in NEED_SPARE_TIME)
 
 
 def parts(inventory: Inventory) -> list[str]:

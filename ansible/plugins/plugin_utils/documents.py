@@ -14,8 +14,6 @@ from .inventory import WORKLOADS, Inventory, Member
 from .running import Running
 from .tool import Tool
 
-LONG_LEASE = ("60s", "1m")
-
 
 @dataclass
 class Documents:
@@ -53,10 +51,8 @@ class Documents:
 
 
 def create_arguments(inventory: Inventory, running: Running | None) -> list[str]:
-    # A formation keeps its long lease, and its new tickets get plans with time to spare.
-    lease = running.document.get("ticket-defaults", {}).get("expire") if running else None
-    keeps_lease = lease in LONG_LEASE and not (inventory.options["failover_within"] or inventory.options["derive_again"])
-    options = {**inventory.options, "expire": inventory.options["expire"] or (LONG_LEASE[0] if keeps_lease else "")}
+    is_default = inventory.options["failover_within"] or derived.is_quick(inventory, running)
+    options = {**inventory.options, "expire": inventory.options["expire"] or ("" if is_default else "60s")}
     flags = ("failover_within", "expire", "fence_within")
     arguments = [f"--{flag.replace('_', '-')}={options[flag]}" for flag in flags if options[flag]]
     arguments += [f"--{member.role}={name}={','.join(member.addresses)}" for name, member in inventory.members.items()]

@@ -50,7 +50,7 @@ argument_specs:
         type: str
         default: ""
       sitegate_expire:
-        description: The lease, such as C(90s), if no failover time is given. By default, C(12s), or C(60s) with Pacemaker.
+        description: The lease, such as C(90s), if no failover time is given. By default, C(12s), or C(60s) with Pacemaker or plans of your own.
         type: str
         default: ""
       sitegate_fence_within:
