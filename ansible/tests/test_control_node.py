@@ -129,7 +129,8 @@ class Formation(unittest.TestCase):
 
     def test_a_new_formation_is_quick_and_a_running_one_keeps_its_lease(self):
         def lease():
-            return tomllib.loads(converge(self.inventory(), check_mode=False)["formation"])["ticket-defaults"]["expire"]
+            text = converge(self.inventory(), check_mode=False)["formation"] or (self.directory / "formation.toml").read_text()
+            return tomllib.loads(text)["ticket-defaults"]["expire"]
 
         self.assertEqual(lease(), "12s")
         self.options["formation_settings"] = {"heartbeat": "2s"}
