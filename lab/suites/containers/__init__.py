@@ -8,6 +8,6 @@ SUITE = Suite(
     main.inside,
     main.SCENARIOS,
     [HOST_ROOT, PACKAGE],
-    HOST_NEEDS | SSH_NEEDS | {"mmdebstrap": "mmdebstrap"},
+    HOST_NEEDS | SSH_NEEDS | {"mmdebstrap": "mmdebstrap", "gcc": "gcc"},
     whole=["--host-root {debian}", "--host-root {debian_unstable} --scenarios adoption,move,power-cut"],
 )

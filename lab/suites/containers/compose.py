@@ -1,5 +1,8 @@
 """A project under `--compose`."""
 
+import subprocess
+
+from lab import GUEST
 from lab.rig.hosts import PATIENCE_S, expect
 from lab.rig.machine import until
 from lab.suites.containers.engines import DIRECTORY, MANUAL, Engines
@@ -30,6 +33,20 @@ def cut(lab: Engines) -> None:
     holder, standby = lab.holder_and_standby()
     with lab.cut_off(holder):
         lab.expect_only_at(standby)
+
+
+def slow_exit(lab: Engines) -> None:
+    """A killed process outlasts the level. The ticket comes back at once."""
+    holder, _ = lab.holder_and_standby()
+    subprocess.run(["gcc", "-static", "-o", lab.shared / "large", GUEST / "large.c"], check=True)
+    holder.run("docker", "exec", "--detach", "shop-worker-1", "/shared/large", "1500", "/shared/is-large")
+    until("the process is large", (lab.shared / "is-large").exists, 10 * PATIENCE_S)
+    cut(lab)
+    proof = holder.out("sitegate", "fence", "history", "shop")
+    expect("killed and exiting" in proof, f"the fence has not waited for the kernel: {proof}")
+    lab.expect_healthy()
+    lab.do("$", f"sitegate move shop --to {holder.name}")
+    lab.expect_only_at(holder)
 
 
 def cut_power(lab: Engines) -> None:
@@ -132,6 +149,7 @@ SCENARIOS = {
     "move": move,
     "up-at-standby": up_at_standby,
     "cut": cut,
+    "slow-exit": slow_exit,
     "power-cut": cut_power,
     "shutdown": shut_down,
     "docker-restart": restart_docker,

@@ -6,9 +6,9 @@
 //! files that it has open, and those are still listed.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::{fs, io};
 
 use rustix::fs::{AtFlags, CWD, FileType, StatxFlags, statx};
 
@@ -35,7 +35,23 @@ const WITHOUT_STORAGE: [&str; 9] = [
 /// PostgreSQL writes only synchronously. Any other process needs a look at its files, which only root can take.
 #[must_use]
 pub fn is_harmless(pid: i32) -> bool {
-    process::is_exiting(pid) && (process::is_postgres(pid) || has_only_local_files(pid))
+    process::is_exiting(pid)
+        && (process::is_postgres(pid) || has_only_local_files(pid) || awaits_its_container(pid))
+}
+
+/// Whether the process is the init of a container, has closed its files, and sleeps until the container's other processes are
+/// gone (`zap_pid_ns_processes`). A thread leaves its namespaces after its files, and a wait for a disk has another state.
+fn awaits_its_container(pid: i32) -> bool {
+    let status = |tid| fs::read_to_string(format!("/proc/{pid}/task/{tid}/status")).unwrap_or_default();
+    let is_init = status(pid).lines().any(|line| line.starts_with("NSpid:") && line.ends_with("\t1"));
+    let is_done = |tid| {
+        let namespace = fs::read_link(format!("/proc/{pid}/task/{tid}/ns/mnt"));
+        namespace.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+            && status(tid)
+                .lines()
+                .any(|line| line.strip_prefix("State:\t").is_some_and(|it| it.starts_with(['S', 'I', 'Z'])))
+    };
+    is_init && threads(pid).all(is_done)
 }
 
 /// False if in doubt. A process without any open file may be closing them.

@@ -24,6 +24,7 @@ mod docker;
 mod drift;
 mod engine;
 mod events;
+mod exiting;
 pub(crate) mod facts;
 mod health;
 pub mod host;

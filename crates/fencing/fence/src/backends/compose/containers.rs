@@ -59,6 +59,9 @@ pub(super) struct Details {
 pub(super) struct State {
     pub(super) status: String,
     pub(super) exit_code: i64,
+    /// The container's init, or 0.
+    #[serde(default)]
+    pub(super) pid: i32,
     #[serde(default)]
     pub(super) health: Value,
     pub(super) started_at: String,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
@@ -14,12 +15,14 @@ use sitegate_host::modes::{PUBLIC_DIRECTORY, PUBLIC_FILE, ensure_directory};
 use super::containers::{self, Container};
 use super::docker::Docker;
 use super::events::{has_ended_by_itself, last_ends};
+use super::exiting::{are_only_exiting, has_lost_init, is_exiting};
 use super::health::{Memory, judge, may_recover, millis};
 use super::model::Model;
 use super::project::{Outline, Project};
 use super::{needs, relocated, visitors};
 
 const POLL: Duration = Duration::from_millis(100);
+const KILL: [&str; 3] = ["stop", "-t", "0"];
 /// `docker stop` ends with a kill. A container that survives the kill for this long is waiting for a hung disk, so
 /// waiting any longer would only prolong the outage.
 const UNKILLABLE_AFTER: Duration = Duration::from_secs(20);
@@ -27,6 +30,10 @@ const UNKILLABLE_AFTER: Duration = Duration::from_secs(20);
 /// Starts the containers, and waits until they are healthy.
 pub(super) fn start(docker: Docker, project: &Project) -> io::Result<String> {
     docker.require_original()?;
+    // A fence may have left these, and Compose would take them for started.
+    while containers::inspect(docker, project)?.iter().any(has_lost_init) {
+        thread::sleep(2 * POLL);
+    }
     let model = Model::of(docker, project)?;
     relocated::refuse_rivals(docker, &model)?;
     relocated::link_volumes(docker, project, &model)?;
@@ -84,8 +91,24 @@ pub(super) fn stop(docker: Docker, project: &Project) -> io::Result<String> {
 /// Makes certain that no container runs, and that none with the mount can start.
 pub(super) fn fence(docker: Docker, project: &Project) -> io::Result<String> {
     remove_pass(&project.pass())?;
-    stop_all(docker, project, &["stop", "-t", "0"], Duration::MAX)?;
-    Ok(format!("Docker reports that no container of {} runs", project.file.display()))
+    let (sender, stopped) = mpsc::channel();
+    let own = Project::at(&project.file);
+    thread::Builder::new().spawn(move || sender.send(stop_all(docker, &own, &KILL, Duration::MAX)))?;
+    // A later part of the level may need the processes to be gone.
+    let mut patience = docker.until.saturating_duration_since(Instant::now()) / 2;
+    let file = project.file.display();
+    loop {
+        match stopped.recv_timeout(patience) {
+            Ok(stopped) => {
+                return stopped.map(|()| format!("Docker reports that no container of {file} runs"));
+            }
+            Err(RecvTimeoutError::Timeout) if are_only_exiting(docker, project, &KILL).unwrap_or(false) => {
+                return Ok(format!("the last containers of {file} are killed and exiting"));
+            }
+            Err(RecvTimeoutError::Timeout) => patience = POLL,
+            Err(error) => return Err(io::Error::other(error)),
+        }
+    }
 }
 
 /// Repeats `verb` until no container runs. It names the stopped containers too: Docker lists one that is starting
@@ -113,7 +136,12 @@ fn stop_all(docker: Docker, project: &Project, verb: &[&str], patience: Duration
 
 /// Names the containers that run, if there are any.
 pub(super) fn running(docker: Docker, project: &Project) -> io::Result<Option<String>> {
-    Ok(runs(&containers::list(docker, project)?))
+    if runs(&containers::list(docker, project)?).is_none() {
+        return Ok(None);
+    }
+    let mut all = containers::inspect(docker, project)?;
+    all.retain(|it| !is_exiting(it));
+    Ok(runs(&all))
 }
 
 fn runs(all: &[Container]) -> Option<String> {
