@@ -37,6 +37,8 @@ PACEMAKER = Times(0.5, 6.0, 10.0, 3.0)
 PACEMAKER_SEATS = Times(0.5, 20.0, 10.0, 3.0)
 # As the README has it: how often leases are told to Pacemaker follows from it.
 PACEMAKER_MANY = Times(1.0, 60.0, 30.0, 3.0)
+# What `sitegate create` writes.
+CREATED = Times(0.5, 12.0, 3.8, 3.0)
 COMPARE = Times(1.0, 8.0, 4.0, 3.0)
 # The defaults of sitegate and its units. A has none.
 DEFAULTS = Times(1.0, 60.0, 30.0, 3.0)

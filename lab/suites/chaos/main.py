@@ -10,7 +10,7 @@ from lab.judge.history import read_events, read_writes
 from lab.judge.verdict import merge, summary
 from lab.rig.formation import TICKETS
 from lab.rig.lab import Lab
-from lab.rig.times import CHAOS, STALLS
+from lab.rig.times import CHAOS, CREATED, STALLS
 from lab.suite import Say, Verdict
 
 HARMLESS = {"log-stuck", "fenced-stalls"}
@@ -36,6 +36,7 @@ def run(options: Namespace, directory: Path, spawn: Any, wait: Any, say: Say) ->
 
 def inside(options: Namespace, ground: Path, say: Say) -> Verdict:
     options.times = STALLS if options.kinds and set(options.kinds.split(",")) <= HARMLESS else CHAOS
+    options.times = CREATED if options.default_timers else options.times
     lab = Lab(options, ground, options.directory, lambda text: say(f"[{options.members}] {text}"))
     return lab.played(lab.chaos)
 
