@@ -1,6 +1,7 @@
 //! Asks the sites' hosts how much time fencing needs there, so that the timers reserve no more.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use sitegate_backend::config::Config as FenceConfig;
@@ -60,7 +61,7 @@ impl FenceNeeds {
         let killed =
             plans().filter(|(_, levels)| levels.first().is_some_and(|it| it.within == KILL_WITHIN.get()));
         Self {
-            is_reset_slow: !has_quick_reset(fenced),
+            is_reset_slow: resets(fenced).any(|within| within >= DEFAULT_WITHIN),
             stops: killed.map(|(name, _)| (name.to_string(), Stop::Kill)).collect(),
         }
     }
@@ -84,6 +85,11 @@ pub fn units<'a>(new: impl IntoIterator<Item = (&'a TicketName, &'a Workload)>) 
 
 /// Whether a plan gives a reset less time than reboot(2) needs.
 pub(crate) fn has_quick_reset(fenced: &FenceConfig) -> bool {
-    let mut levels = fenced.resources.values().flat_map(|it| &it.plan.levels);
-    levels.any(|it| it.driver.settings::<Reboot>().is_some() && it.within < DEFAULT_WITHIN)
+    resets(fenced).any(|within| within < DEFAULT_WITHIN)
+}
+
+/// The limits of all `reboot` levels.
+fn resets(fenced: &FenceConfig) -> impl Iterator<Item = Duration> {
+    let levels = fenced.resources.values().flat_map(|it| &it.plan.levels);
+    levels.filter(|it| it.driver.settings::<Reboot>().is_some()).map(|it| it.within)
 }
