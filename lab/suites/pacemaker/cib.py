@@ -13,10 +13,11 @@ from typing import Any
 
 from lab import GUEST
 from lab.rig.call import calling
+from lab.rig.cib import delay, when_ready
 from lab.rig.machine import until
 from lab.rig.pacemaker_node import PacemakerNode
 from lab.suites.pacemaker import probe
-from lab.suites.pacemaker.lab import COMMAND_S_MAX, SPARE, PacemakerLab
+from lab.suites.pacemaker.lab import COMMAND_S_MAX, SPARE, TICKET, PacemakerLab
 from lab.suites.pacemaker.scenarios import moved
 
 TRIAL = "trial"
@@ -128,6 +129,21 @@ def no_constraint(lab: PacemakerLab) -> None:
         expect(prove(lab, PROOF_S, "--allow-empty")["proven"], "no proof although an empty set is allowed")
         expect(f"ticket-{SPARE} gates nothing" in warnings(lab), "--check does not warn of a ticket without a constraint")
     node.run("crm_ticket", "--ticket", "trail", "--cleanup", "--force")
+
+
+def slow_planned_stop(lab: PacemakerLab) -> None:
+    """A planned stop takes longer than the level allows, which is a warning."""
+
+    def warns() -> bool:
+        return "its last planned stop took" in lab.ask("lyon", "status", "--all").stdout
+
+    gate = f'<rsc_ticket id="t" ticket="ticket-{TICKET}" rsc="slow" loss-policy="stop"/>'
+    paris, slow = lab.seat("paris"), delay("slow", 0, int(lab.level_s) + 2)
+    with configured(paris, f"<resources>{slow}</resources><constraints>{gate}{when_ready('slow')}</constraints>"):
+        lab.wish("paris", "move", TICKET, "--to", "lyon")
+        until("status names the slow stop", warns, COMMAND_S_MAX)
+    lab.wish("paris", "move", TICKET, "--to", "paris")
+    lab.expect_at("paris")
 
 
 def high_epoch(lab: PacemakerLab) -> None:
@@ -256,6 +272,7 @@ SCENARIOS = {
         empty_constraint,
         no_constraint,
         high_epoch,
+        slow_planned_stop,
         comments,
         node_in_maintenance,
         probe_bundle,

@@ -122,9 +122,10 @@ class Client:
                 return said
         raise Failed("the fence daemon has closed the connection")
 
-    def arm(self, seconds: float) -> None:
+    def arm(self, seconds: float, token: int = 1) -> None:
         clocks = {"boot_ns": time.CLOCK_BOOTTIME, "raw_ns": time.CLOCK_MONOTONIC_RAW}
-        self.send("arm", token=1, deadline={name: time.clock_gettime_ns(clock) + int(seconds * 1e9) for name, clock in clocks.items()})
+        deadline = {name: time.clock_gettime_ns(clock) + int(seconds * 1e9) for name, clock in clocks.items()}
+        self.send("arm", token=token, deadline=deadline)
         self.next("armed")
 
     def close(self) -> None:
@@ -161,6 +162,18 @@ def monitor(ticket: Ticket) -> None:
         found = [(change["kind"], (change["finding"] or {}).get("why", "")) for change in changes]
         expect(found == [("service-down", why)], f"after `{script}`, the monitor reports {found}")
     client.close()
+
+
+def start_again(ticket: Ticket, client: Client) -> None:
+    """Right after a receipt that has left the main process exiting."""
+    pid = ticket.machine.main_pid(f"{ticket.name}.service")
+    expect(pid, "the process was gone before the next start")
+    client.arm(600, token=2)
+    client.send("start", token=2)
+    expect(not (why := client.next("started")["failed"]), f"the next start failed: {why}")
+    expect(ticket.machine.run("test", "-e", f"/proc/{pid}", check=False).returncode, "the start has not waited for the killed process")
+    client.send("fence", token=2, reason="revoked")
+    client.next("receipt")
 
 
 def play(ticket: Ticket) -> None:
@@ -202,6 +215,8 @@ def play(ticket: Ticket) -> None:
         until("the receipt after the repair", lambda: not outcome(ticket, client), 20)
     else:
         expect(not why, f"the level failed: {why}")
+    if case.exits:
+        start_again(ticket, client)
     client.close()
     ticket.shell(case.last)
     expect(case.warns in warned if case.warns else not warned, f"check said: {warned or 'nothing'}")
