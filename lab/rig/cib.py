@@ -60,9 +60,10 @@ def shop(site: str, slow_s: int, role: str = "Started") -> str:
     return f'<group id="shop">{meta}{writer("mydb", "db", site)}{delay("web", 0, 0)}</group>{report}'
 
 
-def on_disk(ticket: str, site: str) -> tuple[str, str]:
+def on_disk(ticket: str, site: str, is_drbd: bool = False) -> tuple[str, str]:
     """The resources and constraints of a geo cluster as the guides build it. Only the promotion of the disk needs the ticket."""
-    disk = primitive("disk", "pacemaker:Stateful", {}, ("Promoted", "Unpromoted"), 240)
+    agent, parameters = ("linbit:drbd", {"drbd_resource": "r0"}) if is_drbd else ("pacemaker:Stateful", {})
+    disk = primitive("disk", agent, parameters, ("Promoted", "Unpromoted"), 240)
     disk = disk.replace("<operations>", '<operations><op id="disk-demote" name="demote" interval="0" timeout="90s"/>')
     resources = (
         f'<clone id="disk-clone">{pairs("meta_attributes", "disk-clone", {"promotable": "true"})}{disk}</clone>'

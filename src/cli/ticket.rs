@@ -35,6 +35,7 @@ use sitegate_terminal::output::{print, print_json_line};
 
 pub(super) mod adopt;
 mod hand_back;
+mod max_lag;
 mod releases;
 pub(super) mod set;
 mod sites;
@@ -129,7 +130,7 @@ pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
         let has_begun = is_live(&sites.any_fenced()?, name.as_str());
         let kind = if has_begun { Given::Known } else { Given::Nodes };
         let clusters = cluster::of_sites(&mut wait.place.ssh, &old.formation, kind, &[subject])?;
-        cluster::fit(std::slice::from_mut(workload), &mut timing, &clusters);
+        cluster::fit(std::iter::once((name, &mut *workload)), &mut timing, &clusters);
         sites.leave_out(&wait.place.ssh.away);
     } else {
         sites.needs(&fence_needs::units([(name, &*workload)])).fit(name, workload);

@@ -13,4 +13,5 @@ mod hooks;
 mod members;
 mod on_call;
 mod recover;
+mod replication;
 mod stops;

@@ -43,7 +43,7 @@ class Clusters(Sites, Bare):
         if self.options.scenarios == "year":
             return with_stonith(shop(site, self.options.slow, stopped), "")
         if self.options.scenarios.startswith("booth-disk"):
-            return with_stonith(*on_disk("db", site))
+            return with_stonith(*on_disk("db", site, self.options.scenarios.endswith("drbd")))
         meta = f'<meta_attributes id="mydb-meta"><nvpair id="mydb-role" name="target-role" value="{stopped}"/></meta_attributes>'
         mydb = writer("mydb", "db", site, timeout_s=DEFAULT_TIMEOUT_S).replace("<operations>", f"{meta}<operations>")
         if self.options.scenarios == "members":

@@ -36,7 +36,7 @@ def kernel() -> Path:
     return next(KERNEL_CACHE.glob("boot/vmlinuz-*"))
 
 
-def initramfs(programs: list[Path], target: Path, modules: tuple[str, ...] = (), trees: Iterable[Path] = ()) -> None:
+def initramfs(programs: list[Path], target: Path, modules: tuple[str, ...] = (), trees: Iterable[Path] = (), init: str = "vm_init.sh") -> None:
     """`modules` are loaded at boot, beside the usual ones. `trees` keep their paths."""
     with tempfile.TemporaryDirectory() as name:
         root = Path(name)
@@ -44,7 +44,7 @@ def initramfs(programs: list[Path], target: Path, modules: tuple[str, ...] = (),
         for directory in ("bin", "usr/bin", "dev", "proc", "sys", "run", "tmp", "etc/sitegate", "var/lib", "modules"):
             (root / directory).mkdir(parents=True)
         shutil.copy(shutil.which("busybox") or "busybox", root / "bin")
-        shutil.copy(GUEST / "vm_init.sh", root / "init")
+        shutil.copy(GUEST / init, root / "init")
         (root / "init").chmod(0o755)
         for program in programs + [Path(shutil.which(name) or name) for name in TOOLS]:
             output("strip", "-o", root / "usr/bin" / program.name, program)

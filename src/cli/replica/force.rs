@@ -2,12 +2,13 @@
 
 use clap::Args;
 use sitegate_api::postgres::{IN_SYNC, InSync, LAG, Names, ServerRole, size};
+use sitegate_api::replication::{BEHIND, Behind};
 use sitegate_api::{
     AttributeWrite, AttributesQuery, Client, Command, CommandRequest, RefusalCode, ServiceState,
     SiteAttributes, Status, StatusQuery, Wanted, WriteOutcome,
 };
 use sitegate_config::{MemberName, parse_ticket};
-use sitegate_host::clock::length;
+use sitegate_host::clock::{length, unix_ms};
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
 use sitegate_protocol::TicketName;
@@ -28,7 +29,7 @@ Promote a standby that is not in sync, and lose what it lacks
 Use this when the primary is lost for good, or for longer than you can wait, and its standby does not take over because it is not in \
 sync. The command shows what is lost, and asks before it changes anything. It still waits for the old primary's lease to expire.
 
-If the old primary returns, its agent keeps its data aside and copies the new primary's.";
+If the old primary returns, its agent keeps its data aside and copies the new primary's. With DRBD, you do that yourself.";
 
 pub(crate) fn example(command: &str) -> String {
     format!(
@@ -65,12 +66,16 @@ pub(crate) async fn run(args: &ForceArgs) -> Result<(), Failure> {
     let primary = all.sites.iter().filter(has_server).find(|other| other.site != site);
     // A site that has just been prepared has its mark before its agent reports.
     let is_marked = |found: &SiteAttributes| primary.is_some() && found.value(IN_SYNC).is_some();
-    let standby = all.at(site).filter(|found| has_server(found) || is_marked(found)).ok_or_else(|| {
-        Failure::new(Exit::Refused, format!("{site} has no standby under {ticket}"))
-            .hint("`sitegate status` lists the databases")
-    })?;
+    let is_watched = primary.is_none() && status.databases.iter().any(|it| it.ticket == ticket);
+    let standby = all
+        .at(site)
+        .filter(|found| is_watched || has_server(found) || is_marked(found))
+        .ok_or_else(|| {
+            Failure::new(Exit::Refused, format!("{site} has no standby under {ticket}"))
+                .hint("`sitegate status` lists the databases")
+        })?;
     refuse_unless_needed(&status, ticket, standby)?;
-    confirm(loss(standby, primary), args)?;
+    confirm(if is_watched { watched_loss(standby) } else { loss(standby, primary) }, args)?;
 
     mark_forced(&client, standby, args).await?;
     let is_granted =
@@ -127,7 +132,7 @@ fn refuse_unless_needed(status: &Status, ticket: &str, standby: &SiteAttributes)
     {
         return refuse(
             format!("{holder} holds {ticket} and is reachable, so nothing has to be lost"),
-            format!("once {site} streams, {ordinary}"),
+            format!("once {site} is in sync, {ordinary}"),
         );
     }
     let names = Names::of(|name| standby.value(name)).unwrap_or(&Names::POSTGRES);
@@ -140,9 +145,10 @@ fn refuse_unless_needed(status: &Status, ticket: &str, standby: &SiteAttributes)
         role => role == Some(ServerRole::Standby),
     };
     if !is_reachable(site) || !can_be_promoted {
+        let agent = Names::of(|name| standby.value(name)).map_or("sitegated", |names| names.agent);
         return refuse(
             format!("no standby runs at {site}"),
-            format!("see `journalctl -u {}` at {site}", names.agent),
+            format!("see `journalctl -u {agent}` at {site}"),
         );
     }
     Ok(())
@@ -171,6 +177,22 @@ fn loss(standby: &SiteAttributes, primary: Option<&SiteAttributes>) -> String {
     format!(
         "{site} is not in sync.{since}\nPromoting it LOSES every commit that {other} has acknowledged and {site} has not received.\n{amount}\n\
          If {other} returns, its data is kept aside and replaced by a copy.\n"
+    )
+}
+
+/// Describes the writes that the operator gives up, if sitegate only watches the replication.
+fn watched_loss(standby: &SiteAttributes) -> String {
+    let site = one_line(&standby.site);
+    let state = standby.attributes.iter().find(|it| it.name == BEHIND).map_or_else(
+        || "has never been seen in sync".to_owned(),
+        |found| {
+            let behind = Behind::of(&found.value);
+            format!("is {} ({})", behind.age(unix_ms(), found.age_ms), one_line(&behind.why))
+        },
+    );
+    format!(
+        "The copy at {site} {state}.\nPromoting it LOSES every write that it has not received.\n\
+         If the other site returns, save what you need there, and then discard its data.\n"
     )
 }
 

@@ -190,7 +190,12 @@ impl<'a> Pair<'a> {
             refused(format!("{ticket} gates no replicated data"))
                 .hint("`sitegate status` lists the databases")
         };
-        Ok(Self { args, client, database: database.ok_or_else(none)?, attributes })
+        let database = database.ok_or_else(none)?;
+        if attributes.sites.iter().all(|at| at.value(database.names().role).is_none()) {
+            return Err(refused(format!("sitegate only watches the replication of {ticket}"))
+                .hint("repair it with the tools of the software that runs it"));
+        }
+        Ok(Self { args, client, database, attributes })
     }
 
     fn of_postgres(self) -> Result<Self, Failure> {

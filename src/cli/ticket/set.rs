@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use super::sites::Sites;
 use super::{ChangeArgs, finish, releases};
 use crate::api::client::client_of;
-use sitegate_setup::gate::parse_url;
+use sitegate_setup::gate::{parse_max_lag, parse_url};
 use sitegate_setup::ticket::draft::Base;
 use sitegate_setup::ticket::edit::SiteEdit;
 use sitegate_setup::ticket::http_check::HttpCheck;
@@ -23,27 +23,34 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 
 /// `sitegate ticket set`.
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("what").required(true).multiple(true).requires("ssh"))]
+#[command(group = ArgGroup::new("what").required(true).multiple(true))]
+#[command(group = ArgGroup::new("at-sites").multiple(true).requires("ssh"))]
 pub(crate) struct SetTicketArgs {
     /// Use the timers that a new ticket would get; a follower shares them with its leader
-    #[arg(long, group = "what", conflicts_with = "failover_within")]
+    #[arg(long, groups = ["what", "at-sites"], conflicts_with = "failover_within")]
     default_timers: bool,
     /// The longest failover, from which the timers follow
-    #[arg(long, group = "what", value_name = "TIME")]
+    #[arg(long, groups = ["what", "at-sites"], value_name = "TIME")]
     failover_within: Option<Period>,
     /// How long fencing may take before the host is reset
-    #[arg(long, group = "what", value_name = "TIME")]
+    #[arg(long, groups = ["what", "at-sites"], value_name = "TIME")]
     fence_within: Option<Period>,
     /// Count the service as down when this URL fails at the holder; it has to answer there now
-    #[arg(long, group = "what", value_name = "URL", value_parser = parse_url)]
+    #[arg(long, groups = ["what", "at-sites"], value_name = "URL", value_parser = parse_url)]
     #[arg(conflicts_with_all = ["default_timers", "failover_within", "fence_within"])]
     http_check: Option<String>,
+    /// Watch DRBD, or run the ticket's `in-sync`: a standby that has been behind for this long takes over only when forced
+    #[arg(long, group = "what", value_name = "TIME", value_parser = parse_max_lag, conflicts_with = "at-sites")]
+    max_lag: Option<Period>,
     #[command(flatten)]
     change: ChangeArgs,
 }
 
 pub(crate) async fn run(args: &SetTicketArgs) -> Result<(), Failure> {
     let SetTicketArgs { default_timers, failover_within, fence_within, .. } = *args;
+    if let Some(limit) = args.max_lag {
+        return super::max_lag::set(limit, &args.change).await;
+    }
     match &args.http_check {
         Some(url) => set_check(url.clone(), &args.change).await,
         None => {
@@ -72,7 +79,7 @@ async fn set_check(url: String, change: &ChangeArgs) -> Result<(), Failure> {
     finish(&wait, &summary, true, &[])
 }
 
-fn unchanged(summary: &str, change: &ChangeArgs) -> String {
+pub(super) fn unchanged(summary: &str, change: &ChangeArgs) -> String {
     format!("{}{summary}; nothing was changed", if change.dry_run { "dry run: " } else { "" })
 }
 

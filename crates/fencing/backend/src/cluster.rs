@@ -5,7 +5,10 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use sitegate_fence_client::replication::Replication;
 use sitegate_fence_client::wire::{Name, Token};
+
+use crate::program::BoxFuture;
 
 /// The daemon's link to a cluster manager. The daemon reports what it knows, and the link revokes grants in
 /// the cluster that are not armed here. Every method is called in the daemon's loop and must not block.
@@ -21,6 +24,9 @@ pub trait Cluster: fmt::Debug + Send + Sync {
 
     /// Makes the cluster store this site's attributes of `ticket`.
     fn set_attributes(&self, ticket: Name, attributes: BTreeMap<String, String>);
+
+    /// The replication of the resources that `ticket` gates. The future ends within some seconds.
+    fn replication(self: Arc<Self>, ticket: Name) -> BoxFuture<Replication>;
 }
 
 /// The inputs that a back end needs to join its cluster.

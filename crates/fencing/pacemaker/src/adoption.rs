@@ -22,6 +22,7 @@ use store::Store;
 
 use crate::check::of_cluster;
 use crate::gates::GatedState;
+use crate::replication::is_drbd_between_sites;
 use crate::service::{Chain, Scheduler};
 use crate::timeouts::slow_start;
 use crate::tools::blocking;
@@ -42,6 +43,9 @@ pub struct Description {
     /// The tickets that no constraint names.
     #[serde(default)]
     pub ungated: BTreeSet<String>,
+    /// The tickets that gate the promotion of DRBD resources with a peer at another site, and of no others.
+    #[serde(default)]
+    pub with_drbd: BTreeSet<String>,
     /// All nodes, each with its address in Corosync. Remote nodes are left out.
     pub nodes: BTreeMap<String, Option<String>>,
     /// The nodes that Pacemaker has fenced, or that have left cleanly.
@@ -89,12 +93,23 @@ pub fn describe(subjects: &[Subject]) -> io::Result<Description> {
             here,
             host: host_name(),
             ungated: BTreeSet::from_iter(subjects.iter().map(|it| it.ticket.clone()).filter(is_ungated)),
+            with_drbd: with_drbd(reading, subjects)?,
             nodes: reading.nodes().map(|(_, name)| (name.to_owned(), addresses.get(name).cloned())).collect(),
             down: reading.nodes().map(|(_, name)| name.to_owned()).filter(|it| reading.is_down(it)).collect(),
             slowest_stop: stop.map(seconds),
             slow_start: slow_start(&reading.index).map(seconds),
         })
     })
+}
+
+fn with_drbd(reading: &Reading<'_, '_>, subjects: &[Subject]) -> io::Result<BTreeSet<String>> {
+    let mut found = BTreeSet::new();
+    for subject in subjects {
+        let gates = reading.gated(subject)?.gates;
+        let asked = blocking(async |tools| Ok(is_drbd_between_sites(&tools, &reading.cib, &gates).await));
+        found.extend(asked.map_err(io::Error::other)?.then(|| subject.ticket.clone()));
+    }
+    Ok(found)
 }
 
 /// How long the cluster may take if it loses all of these tickets at once, after their adoption.

@@ -8,6 +8,7 @@ use sitegate_fence_client::wire::Name;
 
 use crate::agents::{Agent, agents};
 use crate::constraints::{Constraint, Gated, gated, waiting};
+use crate::drbd::promotable;
 use crate::error::{ToolError, Unproven};
 use crate::exclusive::exclusive;
 use crate::gates::{GatedState, Gates};
@@ -51,6 +52,8 @@ pub(crate) struct Cib {
     pub(crate) has_maintenance_mode: bool,
     /// See [`exclusive`].
     pub(crate) exclusive: BTreeMap<String, GatedState>,
+    /// See [`promotable`].
+    pub(crate) promotable: BTreeMap<String, Option<String>>,
     /// The tickets that gate nothing on purpose, during an [adoption](crate::adoption) or a hand-back.
     pub(crate) shielded: BTreeSet<String>,
 }
@@ -214,6 +217,7 @@ impl Cib {
             skips_probes: !index.property("enable-startup-probes").all(is_true),
             has_maintenance_mode: index.property("maintenance-mode").any(is_true),
             exclusive: exclusive(&index),
+            promotable: promotable(&index),
             shielded: index.property(SHIELDED).map(str::to_owned).collect(),
             has_site_agent: index.all("primitive").any(|(_, it)| {
                 it.attribute("provider") == Some("sitegate") && it.attribute("type") == Some("site")

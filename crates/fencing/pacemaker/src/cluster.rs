@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_backend::cluster::{ClusterSetup, Notify};
-use sitegate_backend::{Cluster, Roster, leases};
+use sitegate_backend::{BoxFuture, Cluster, Roster, leases};
+use sitegate_fence_client::replication::Replication;
 use sitegate_fence_client::wire::{Name, Token};
 use sitegate_host::clock::boot_id;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -18,6 +19,7 @@ use crate::error::PacemakerError;
 use crate::measured::MeasuredStops;
 use crate::operator::Operator;
 use crate::proof::Scope;
+use crate::replication;
 use crate::service::known::Services;
 use crate::tools::Tools;
 use crate::view::{View, Viewer};
@@ -91,6 +93,16 @@ impl Cluster for PacemakerCluster {
     fn set_attributes(&self, ticket: Name, attributes: BTreeMap<String, String>) {
         self.attributes.set(ticket, attributes);
     }
+
+    fn replication(self: Arc<Self>, ticket: Name) -> BoxFuture<Replication> {
+        Box::pin(async move {
+            let me = self.roster.is_shared().then_some(self.roster.here.as_str());
+            match self.readings.cib().await {
+                Ok(cib) => replication::of_ticket(&self.tools, &cib, &ticket, me).await,
+                Err(error) => Replication::Unanswered { why: format!("Pacemaker does not answer: {error}") },
+            }
+        })
+    }
 }
 
 impl PacemakerCluster {
@@ -110,6 +122,8 @@ impl PacemakerCluster {
                 services.clone(),
                 Arc::clone(notify),
             ));
+        } else {
+            tokio::spawn(replication::publish(tools.clone(), Arc::clone(&readings), watch.subscribe().0));
         }
         if roster.is_shared() {
             tokio::spawn(marks.clone().note_first_run(watch.subscribe().1));

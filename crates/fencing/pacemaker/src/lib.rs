@@ -12,6 +12,7 @@
 //! | judging what was read | `proof`, `settle`, `probe`, `started`, `health`, `disabled`, `maintenance`, `review`, `facts`, `reconcile` |
 //! | writing the CIB | `change`, `writer`, `attributes`, `cfg_name` |
 //! | following the CIB | `watch`, `operator` |
+//! | watching DRBD | `replication`, `drbd` |
 //! | taking running resources over | [`adoption`] |
 //! | commands for people and hooks | [`commands`] |
 
@@ -29,6 +30,7 @@ pub mod commands;
 mod constraints;
 mod disabled;
 pub mod drain;
+mod drbd;
 mod error;
 mod exclusive;
 mod facts;
@@ -44,6 +46,7 @@ mod operator;
 mod probe;
 mod proof;
 mod reconcile;
+mod replication;
 mod review;
 mod service;
 mod settle;

@@ -102,6 +102,9 @@ fn describe(text: &mut String, formation: &Formation) -> fmt::Result {
         if terms.without_quorum != WithoutQuorum::Stop {
             writeln!(text, "without-quorum {name} {}", terms.without_quorum)?;
         }
+        if let Some(limit) = terms.max_lag {
+            writeln!(text, "max-lag {name} {}", limit.as_millis())?;
+        }
         if terms.needs.is_critical {
             writeln!(text, "critical {name}")?;
         }
@@ -119,7 +122,7 @@ mod tests {
     /// A new key has to be added to `describe`, and then here.
     #[test]
     fn every_key_of_a_ticket_has_its_place() {
-        let placed = "expire acquire-after takeover without-quorum order failback never only prerequisites with critical after \
+        let placed = "expire acquire-after takeover without-quorum order failback never only prerequisites max-lag with critical after \
                       takeover-limit manual granted-twice";
         assert_eq!(TICKET.keys.iter().map(|key| key.row.name).collect::<Vec<_>>().join(" "), placed);
     }

@@ -82,6 +82,10 @@ pub const TICKET: Table<Terms> = Table {
         key!("prerequisites", "none",
             "[Conditions](#prerequisites) on attributes.",
             [], it => it.prerequisites => |all| list(all)),
+        key!("max-lag", "none",
+            "[Watch the replication](drbd.md#how-it-works): a standby whose copy is older than this takes over only when forced. \
+            From 5s to 720h.",
+            [], it => it.max_lag => |it| it.as_ref().map_or("none".to_owned(), period)),
         key!("with", "none",
             "Hold this ticket only at the site that holds that one. See [Dependencies](dependencies.md). Not in \
             `[ticket-defaults]`.",
@@ -244,6 +248,10 @@ pub const CHECKS: Table<Option<LocalTicket>> = Table {
         key!("check", "none",
             "Health check, which runs once `start` has succeeded. The ticket is [starting](#slow-starts) until it first passes.",
             [Secret], it => it.as_ref().map_or(&[][..], |it| &it.checks) => |all| list(all.iter().map(check))),
+        key!("in-sync", "none",
+            "With `max-lag`, the holder runs this to ask [whether the standby is current](drbd.md#other-replication). It takes \
+            neither `every` nor `failures`.",
+            [Secret], it => it.as_ref().and_then(|it| it.in_sync.as_ref()) => |it| list(it.map(hook))),
         key!(
             "command",
             "required",

@@ -22,6 +22,7 @@ mod drift;
 mod formation;
 mod in_force;
 pub mod keys;
+mod lag;
 mod local;
 mod member;
 mod names;
@@ -38,6 +39,7 @@ pub use formation::{Formation, TICKETS_MAX, profiles};
 pub use in_force::committed::{Committed, STORE_FILE};
 pub use in_force::effective::{Effective, Outdated};
 pub use in_force::rewrite::with_members;
+pub use lag::{MAX_LAG_DEFAULT, checked_max_lag, not_out_of_sync};
 pub use local::{
     AttributeWriters, BodyFormat, Check, FENCE_SOCKET_DEFAULT, GroupError, Hook, Listen, Local, LocalTicket,
     Notified, Notify, SocketGroup, Target, TlsFiles, Url, Webhook, attribute_socket,

@@ -6,12 +6,13 @@ use std::ops::Range;
 use std::time::Duration;
 
 use serde::Deserialize;
-use sitegate_host::diagnostic::{Diagnostic, Diagnostics, List, Period, Source, Spanned, nearest};
+use sitegate_host::diagnostic::{Diagnostic, Diagnostics, List, Period, Rejected, Source, Spanned, nearest};
 use sitegate_protocol::{Needs, Prerequisite, TicketName};
 
 use super::conditions::WrittenPrerequisite;
 use super::dependencies::WrittenNeeds;
 use super::drift::ClockDrift;
+use super::lag;
 use super::member::{MEMBERS_MAX, Member, Origin, Role};
 use super::names::{MemberName, WrittenTicket};
 use super::timing::{LOST_HEARTBEATS_MIN, RenewalBudget, WAKE_LATENESS_MAX};
@@ -51,6 +52,8 @@ pub struct Terms {
     pub only: Option<MemberName>,
     /// The conditions on the ticket's attributes at a site that would hold it.
     pub prerequisites: Vec<Prerequisite>,
+    /// How old the standby's copy may be for a takeover, if the holder watches the replication.
+    pub max_lag: Option<Duration>,
     /// The tickets that it depends on.
     pub needs: Needs,
     /// Set for a manual ticket, with the reaction to two simultaneous holders. Such a ticket has no lease,
@@ -126,6 +129,7 @@ pub(super) struct TermsEntry {
     never: Option<List<MemberName>>,
     only: Option<Spanned<MemberName>>,
     prerequisites: Option<List<WrittenPrerequisite>>,
+    max_lag: Option<Spanned<Period>>,
     manual: Option<Spanned<bool>>,
     granted_twice: Option<Spanned<GrantedTwice>>,
     with: Option<Spanned<WrittenTicket>>,
@@ -183,7 +187,7 @@ impl TermsEntry {
             let hint = "add `takeover = \"confirmed\"`, or write `without-quorum = \"run-if-alone\"`";
             diagnostics.add(Diagnostic::at(setting.source, run.span(), cause).hint(hint));
         }
-        Some(Terms {
+        let terms = Terms {
             expire: expire.get(),
             acquire_after: acquire_after?.get_ref().get(),
             takeover,
@@ -194,9 +198,11 @@ impl TermsEntry {
             never,
             only,
             prerequisites: self.prerequisites(defaults, setting.source, diagnostics),
+            max_lag: None,
             needs: Needs::default(),
             manual: None,
-        })
+        };
+        Some(self.with_max_lag(terms, defaults, setting, diagnostics))
     }
 
     /// The terms of ticket `name`, which follows `leader`. Its fencing must end within the leader's lease,
@@ -249,13 +255,41 @@ impl TermsEntry {
             let cause = format!("by `never`, no site could hold both `{name}` and `{leader}`");
             diagnostics.add(Diagnostic::at(setting.source, with, cause).hint("remove a site from `never`"));
         }
-        Terms {
+        let terms = Terms {
+            max_lag: None,
             takeover_limit: self.takeover_limit(defaults),
             never,
             only,
             prerequisites: self.prerequisites(defaults, setting.source, diagnostics),
             ..led.clone()
+        };
+        self.with_max_lag(terms, defaults, setting, diagnostics)
+    }
+
+    /// Adds `max-lag` and its prerequisites to `terms`. The holder's answer is about one standby.
+    fn with_max_lag(
+        &self,
+        mut terms: Terms,
+        defaults: &Self,
+        setting: &Setting<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Terms {
+        let Some(written) = self.max_lag.as_ref().or(defaults.max_lag.as_ref()) else { return terms };
+        let mut refuse = |rejected: Rejected| diagnostics.add(rejected.at(setting.source, written.span()));
+        if let Err(rejected) = lag::checked_max_lag(*written.get_ref()) {
+            refuse(rejected);
         }
+        let sites = setting.sites().into_iter().filter(|site| !terms.never.contains(site));
+        if sites.count() > 2 && setting.origin != Origin::Stored {
+            refuse(Rejected::new(
+                "`max-lag` needs a ticket with two sites",
+                "list the other sites in the ticket's `never`",
+            ));
+        }
+        let implied = lag::prerequisites();
+        terms.prerequisites.retain(|it| !implied.contains(it));
+        terms.prerequisites.extend(implied);
+        Terms { max_lag: Some(written.get_ref().get()), ..terms }
     }
 
     /// `with`, `after` and `critical`.
@@ -334,6 +368,7 @@ impl TermsEntry {
             ("without-quorum", self.without_quorum.as_ref().map(Spanned::span)),
             ("never", self.never.as_deref().map(Spanned::span)),
             ("only", self.only.as_ref().map(Spanned::span)),
+            ("max-lag", self.max_lag.as_ref().map(Spanned::span)),
         ];
         for (key, at) in written.into_iter().filter_map(|(key, at)| Some((key, at?))) {
             let cause =
@@ -355,6 +390,7 @@ impl TermsEntry {
             never: Vec::new(),
             only: None,
             prerequisites: self.prerequisites(defaults, setting.source, diagnostics),
+            max_lag: None,
             needs: Needs::default(),
             manual: Some(twice.map_or(GrantedTwice::default(), |twice| *twice.get_ref())),
         }

@@ -36,7 +36,7 @@ pub(super) struct Run {
     /// The lease's token; `None` before the ticket is acquired.
     pub(super) token: Option<Token>,
     pub(super) site: String,
-    /// `before-acquire` or `check`.
+    /// `before-acquire`, `check` or `in-sync`.
     pub(super) reason: &'static str,
     pub(super) hook: Hook,
 }

@@ -30,6 +30,7 @@ mod plans;
 mod predecessors;
 mod receipts;
 mod reload;
+mod replication;
 mod requests;
 mod roll;
 mod routes;
@@ -63,6 +64,7 @@ pub fn attach(port: SitePort) -> Router {
     let routes = reload::router(&port)
         .merge(departure::router(port.handle.clone()))
         .merge(comparison::router(Arc::clone(&shared)))
+        .merge(replication::router(Arc::clone(&shared)))
         .merge(roll::router(Arc::clone(&shared)));
     match Runner::new(&mark(&configuration.local.state_dir)) {
         Ok(runner) => {

@@ -40,9 +40,10 @@ use super::health_check::Listeners;
 use super::hooks::{Launchers, Run};
 use super::link::{Linked, connect};
 use super::nodes::Nodes;
-use super::plans::{in_force, replicas, resetting};
+use super::plans::{in_force, replicas, resetting, spans_cluster};
 use super::predecessors::Predecessors;
 use super::receipts::Receipts;
+use super::replication::Watchers;
 use super::requests;
 use super::started::Started;
 use super::starting::Starting;
@@ -50,6 +51,7 @@ use super::unmanaged::Unmanaged;
 
 mod health;
 mod leaving;
+mod watching;
 
 /// How many orders or answers are handled before yielding to the member's loop, which shares this thread.
 const AT_ONCE: usize = 1024;
@@ -85,6 +87,11 @@ pub(super) struct SiteLoop {
     receipts: Receipts,
     started: Started,
     starting: Starting,
+    watchers: Watchers,
+    /// The tickets whose resources a cluster manager runs.
+    in_cluster: BTreeSet<TicketName>,
+    /// The answers to planned stops, once the standby's mark tells whether it has the last write.
+    stopped: Replies<(Line, Order, OrderOutcome)>,
     health_listeners: Listeners,
     link: Option<Link>,
     /// The events that wait for room in the loop's queue. [`SitePump`] explains why there are never many.
@@ -187,6 +194,9 @@ impl SiteLoop {
             checked: mpsc::channel(WAITING_MAX),
             health: mpsc::channel(WAITING_MAX),
             starting: Starting::default(),
+            watchers: Watchers::default(),
+            in_cluster: BTreeSet::new(),
+            stopped: mpsc::unbounded_channel(),
         }
     }
 
@@ -283,8 +293,9 @@ impl SiteLoop {
             }
             Some((number, errors, done)) = self.examined.1.recv() => self.examined(number, errors, done),
             _ = self.answers.1.recv_many(&mut answers, AT_ONCE) => {
-                answers.into_iter().for_each(|(line, order, answer)| self.answered(line, order, answer));
+                answers.into_iter().for_each(|(line, order, answer)| self.await_mark(line, order, answer));
             }
+            Some((line, order, answer)) = self.stopped.1.recv() => self.answered(line, order, answer),
             Some((line, renewals, answer)) = self.renewed.1.recv() => self.pump.renewed(line, renewals, answer),
             Some((ticket, check, result)) = self.checked.1.recv() => self.pump.checked(ticket, check, result),
             Some(trial) = self.trials.recv() => self.try_check(trial),
@@ -345,6 +356,11 @@ impl SiteLoop {
 
     /// Sends an order to the fence daemon in the background.
     fn ask(&mut self, line: Line, order: Order) {
+        match &order {
+            Order::Start(ticket, token) => self.watch_replication(ticket, *token),
+            Order::Fence(ticket, ..) => self.watchers.end(ticket),
+            _ => {}
+        }
         let Some(link) = self.link.as_ref().filter(|link| link.line == line) else { return };
         if let Order::Start(ticket, token) = &order {
             self.starting.begin(ticket, *token, self.predecessors.has(ticket), Instant::now());
@@ -490,6 +506,8 @@ impl SiteLoop {
             .collect();
         self.blocked = self.findings.tickets_with(Kind::ResetHost);
         runnable.retain(|name, _| self.blocked.binary_search(name).is_err());
+        self.in_cluster = status.resources.iter().filter(spans_cluster).map(|it| it.name.clone()).collect();
+        let watched = configuration.formation.tickets.iter().filter(|(_, terms)| terms.max_lag.is_some());
         self.port.shared.set_site(SiteFacts {
             unfenced: unfenced.collect(),
             sees_only_own_starts: (status.resources.iter())
@@ -497,7 +515,7 @@ impl SiteLoop {
                 .map(|it| it.name.clone())
                 .collect(),
             resetting: resetting(status),
-            replicas: replicas(status),
+            replicas: replicas(status).into_iter().chain(watched.map(|(name, _)| name.clone())).collect(),
             awaiting_stop: self.port.shared.site().awaiting_stop.clone(),
             runnable: Some(runnable),
             nodes: status.nodes.clone(),
@@ -576,6 +594,7 @@ impl SiteLoop {
         }
         if matches!(notice, Notice::Fencing { .. }) {
             self.started.end(&name);
+            self.watchers.end(&name);
         }
         let notice = match notice {
             Notice::Receipt(receipt) => PumpNotice::Receipt(name, receipt.token),

@@ -10,6 +10,7 @@ use sitegate_api::{Loss, ProblemId};
 use sitegate_protocol::{Attribute, Attributes, Hindrance, MemberId, Tenancy, TicketName};
 
 use crate::prospects::Prospects;
+use crate::replication;
 use crate::settle::Obstacle;
 use crate::snapshot::Ticket;
 use crate::symptom::{Folded, Symptom};
@@ -35,7 +36,8 @@ pub(crate) fn survey(
             .filter(|(site, attributes)| names(attributes).is_some() && prospects.member(*site).is_some())
     };
     if !ticket.view.listed || sites().next().is_none() {
-        return;
+        let has_room = listed.len() < LISTED_MAX;
+        return listed.extend(has_room.then(|| replication::database(name, ticket, prospects)).flatten());
     }
     for (site, attributes) in sites() {
         let (problems, id, product) = match value(attributes, RECIPE) {
@@ -73,6 +75,11 @@ pub(crate) fn survey(
         let recipe = sites().find_map(|(_, attributes)| value(attributes, RECIPE)).map(str::to_owned);
         listed.push(Database { recipe, ..database });
     }
+}
+
+/// Whether an agent replicates the ticket's data.
+pub(crate) fn has_data(ticket: &Ticket) -> bool {
+    ticket.view.attributes.iter().any(|(_, attributes)| names(attributes).is_some())
 }
 
 /// The data that a failover from the holder of `tenancy` to `successor` loses; `None` if no agent vouches for
@@ -167,7 +174,8 @@ pub(crate) fn why_no_failover(ticket: &Ticket, obstacle: &Obstacle, prospects: &
             || value(ticket.view.attributes_at(*standby)?, IN_SYNC).filter(|it| *it == InSync::No.as_str());
         problem(*standby).or_else(|| is_behind().and(problem(holder).or_else(lag)))
     };
-    cause().unwrap_or_else(|| prospects.describe(obstacle))
+    (replication::why_out_of_sync(ticket, obstacle, prospects).or_else(cause))
+        .unwrap_or_else(|| prospects.describe(obstacle))
 }
 
 /// Why writes fail at the primary, if they do. Such a primary keeps running if no standby could take over.

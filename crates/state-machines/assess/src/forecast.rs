@@ -6,6 +6,7 @@ use sitegate_protocol::{Hindrance, Intent, MemberId, Now, Registers, SLOW_START,
 use crate::facts::{Change, Facts};
 use crate::settle::{Obstacle, Outcome, Start};
 use crate::snapshot::Ticket;
+use crate::{databases, replication};
 
 impl Facts<'_> {
     /// The holder of `ticket`, and where the ticket runs if that site is lost; `None` unless a current member
@@ -106,7 +107,7 @@ impl Facts<'_> {
                 let tickets = self.settings.tickets.len();
                 let longest =
                     |expire, after| timing.failover_max(expire, after, false, start.rank.into(), tickets);
-                let mut start_ms = crate::databases::backlog_ms(ticket, start.site);
+                let mut start_ms = databases::backlog_ms(ticket, start.site);
                 let within = if holder.is_reachable && !holder.is_silent {
                     start_ms = start_ms.max(last_start_ms(ticket, [holder.id, start.site]));
                     longest(tenancy.expire, tenancy.acquire_after)
@@ -116,10 +117,21 @@ impl Facts<'_> {
                 };
                 forecast.successor = Some(self.prospects.name(start.site).to_owned());
                 forecast.within_ms = Some(within.as_millis().saturating_add(start_ms));
-                forecast.loss = crate::databases::loss(ticket, tenancy, start.site);
+                forecast.loss = databases::loss(ticket, tenancy, start.site)
+                    .or_else(|| replication::loss(ticket, tenancy, start.site));
+                forecast.loss_unknown =
+                    forecast.loss.is_none() && (databases::has_data(ticket) || replication::has_data(ticket));
                 forecast.awaits = start.awaits.map(|needed| needed.to_string());
             }
-            other => forecast.obstacle = Some(self.prospects.describe_outcome(&other)),
+            Outcome::Nowhere(obstacle) => {
+                let stale = if holder.is_reachable {
+                    replication::why_out_of_sync(ticket, &obstacle, self.prospects)
+                } else {
+                    replication::why_stranded((name, ticket), &obstacle, self.prospects)
+                };
+                forecast.obstacle = Some(stale.unwrap_or_else(|| self.prospects.describe(&obstacle)));
+            }
+            other @ Outcome::Runs(_) => forecast.obstacle = Some(self.prospects.describe_outcome(&other)),
         }
         Some(forecast)
     }

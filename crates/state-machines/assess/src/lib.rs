@@ -21,6 +21,7 @@ mod ledger;
 mod outlook;
 mod prospects;
 mod quorum;
+mod replication;
 mod report;
 mod seen;
 mod settle;

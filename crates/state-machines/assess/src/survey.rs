@@ -16,6 +16,7 @@ use crate::databases;
 use crate::facts::Facts;
 use crate::outlook::OwnServices;
 use crate::prospects::Prospects;
+use crate::replication;
 use crate::report::{Runs, STILL_FENCING};
 use crate::settle::{Obstacle, Outcome};
 use crate::snapshot::{Snapshot, Ticket};
@@ -390,6 +391,11 @@ impl Surveyor<'_> {
         match (self.facts().settle(name), expired) {
             (Outcome::Nowhere(Obstacle::Paused), _) => format!("it is paused; run `sitegate resume {name}`"),
             (Outcome::Nowhere(Obstacle::TakeoverLimit), _) => waits("for its last holder"),
+            (Outcome::Nowhere(obstacle), _)
+                if let Some(why) = replication::why_stranded((name, ticket), &obstacle, self.prospects) =>
+            {
+                why
+            }
             (Outcome::Nowhere(obstacle), None) => self.prospects.describe(&obstacle),
             (outcome, Some(tenancy)) => {
                 format!(

@@ -312,6 +312,13 @@ impl Client {
         self.call(Request::get("/v1/site/facts").query(&[("ticket", ticket)]).within(SLOW_REPLY_WITHIN))
     }
 
+    /// `GET /v1/site/replication`, which a holder sends the standby after a stop.
+    #[cfg(feature = "fence")]
+    #[doc(hidden)]
+    pub fn replication(&self, ticket: &str) -> Call<'_, sitegate_fence_client::replication::Replication> {
+        self.call(Request::get("/v1/site/replication").query(&[("ticket", ticket)]))
+    }
+
     /// `GET /v1/fence/history`.
     #[cfg(feature = "fence")]
     pub fn fence_history(&self, query: &HistoryQuery) -> Call<'_, crate::site::FenceHistory> {

@@ -33,10 +33,13 @@ impl Forecast {
         }
         let awaits = self.awaits.as_ref().map(|it| format!(", plus the start of {it}")).unwrap_or_default();
         let loss = self.loss.map(|loss| format!(" and {}", loss.describe())).unwrap_or_default();
+        let unknown = if self.loss_unknown { "; the data loss is unknown" } else { "" };
         let Some(silent_ms) = self.holder_unreachable_ms else {
             let within = self.within_ms.map(|ms| format!(" within {}", at_most(ms))).unwrap_or_default();
             return match (&self.successor, &self.last_resort) {
-                (Some(site), _) => format!("if {holder} fails now, {site} takes over{within}{loss}{awaits}"),
+                (Some(site), _) => {
+                    format!("if {holder} fails now, {site} takes over{within}{loss}{awaits}{unknown}")
+                }
                 (None, Some(site)) => {
                     format!("if {holder} fails now, {site} tries to take over, and may fail{obstacle}")
                 }
@@ -100,6 +103,8 @@ mod tests {
         assert_eq!(describe(None, None), "if paris fails now, lyon takes over within 30 s and loses nothing");
         assert!(describe(Some(40_000), None).ends_with("and loses at most 40 s of writes"));
         assert!(describe(None, Some(16 << 20)).ends_with("and loses at most about 16 MB of WAL"));
+        let unknown = Forecast { successor: Some("lyon".into()), loss_unknown: true, ..Forecast::default() };
+        assert!(unknown.describe("paris").ends_with("lyon takes over; the data loss is unknown"));
     }
 
     #[test]

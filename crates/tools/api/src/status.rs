@@ -352,9 +352,13 @@ pub struct Forecast {
     /// A ticket that has to start first. The time of that start comes on top of `within_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub awaits: Option<String>,
-    /// The acknowledged writes that the failover loses; null unless sitegate replicates the ticket's data.
+    /// The acknowledged writes that the failover loses; null unless sitegate replicates the ticket's data, or watches
+    /// its replication.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<Loss>,
+    /// Whether the ticket has replicated data, and nothing bounds its `loss`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub loss_unknown: bool,
     /// Why no site would take over by itself.
     pub obstacle: Option<String>,
     /// A site that is not ready, and would try all the same. It comes with an `obstacle`.

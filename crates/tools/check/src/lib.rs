@@ -391,8 +391,13 @@ impl<'a> Host<'a> {
         for (name, ticket) in self.local.iter().flat_map(|local| &local.tickets) {
             let checks = ticket.checks.iter().map(|check| &check.hook);
             // A hook that is also a repeated check counts once.
-            let hooks: BTreeSet<&Vec<String>> =
-                ticket.before_acquire.iter().chain(checks).map(|hook| &hook.command).collect();
+            let hooks: BTreeSet<&Vec<String>> = ticket
+                .before_acquire
+                .iter()
+                .chain(&ticket.in_sync)
+                .chain(checks)
+                .map(|hook| &hook.command)
+                .collect();
             for command in hooks {
                 let path = Path::new(&command[0]);
                 let found = programs(path);

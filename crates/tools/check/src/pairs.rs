@@ -35,6 +35,13 @@ pub(crate) fn check(
     fence: &FenceConfig,
     checked: &mut Checked,
 ) {
+    for (name, hooks) in local.iter().flat_map(|local| &local.tickets) {
+        if hooks.in_sync.is_some() && formation.tickets.get(name).is_some_and(|it| it.max_lag.is_none()) {
+            checked.warnings.push(format!(
+                "ticket {name}: `in-sync` does not run without `max-lag`; run `sitegate ticket set {name} --max-lag 30s`"
+            ));
+        }
+    }
     let mut tickets_of = BTreeMap::new();
     for (name, resource) in &fence.resources {
         let used: Vec<Part<'_>> = resource.drivers().filter_map(Part::of).collect();
@@ -50,6 +57,12 @@ pub(crate) fn check(
         }
         if let Some(other) = tickets_of.insert(first.directory, name) {
             problem(&format!("{} also belongs to ticket {other}", first.directory.display()));
+        }
+        if terms.max_lag.is_some() {
+            problem(&format!(
+                "{product} has its `max-lag` in its level in fenced.toml; remove it from formation.toml"
+            ));
+            continue;
         }
         if terms.manual.is_some() {
             problem(&format!(

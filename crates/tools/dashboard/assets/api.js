@@ -12,7 +12,8 @@
  * @typedef {{ticket: string, text: string}} Database
  * @typedef {{member: string, formation: string, version: string, warnings: string[], problems: ?Problem[], members: Member[],
  *   summary: Summary, databases?: Database[], config_version: number, impact?: Impact}} Status
- * @typedef {{holder_unreachable_ms: ?number, successor: ?string, within_ms: ?number, obstacle: ?string}} Forecast
+ * @typedef {{holder_unreachable_ms: ?number, successor: ?string, within_ms: ?number, obstacle: ?string,
+ *   loss?: {at_most_ms: ?number, at_most_bytes: ?number}, loss_unknown?: boolean}} Forecast
  * @typedef {{ticket: string, wanted: string, preferred: ?string, paused: boolean, intent_by: string, intent_reason: string,
  *   intent_version: number,
  *   holder: ?string, holders?: string[], token: number, takeover: string, expire_ms: number, acquire_after_ms: number,

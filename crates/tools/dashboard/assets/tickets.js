@@ -50,13 +50,21 @@ export function replication({ ticket }, { databases }) {
   return databases?.find((database) => database.ticket === ticket)?.text;
 }
 
+/** The end of a forecast's sentence. @param {NonNullable<Ticket["forecast"]>} forecast */
+function loss({ loss, loss_unknown }) {
+  if (!loss) return loss_unknown ? "; the data loss is unknown" : "";
+  if (loss.at_most_ms !== null) return ` and lose at most ${seconds(loss.at_most_ms)} of writes`;
+  if (loss.at_most_bytes !== null) return ` and lose at most about ${Math.ceil(loss.at_most_bytes / 2 ** 20)} MB of WAL`;
+  return " and lose nothing";
+}
+
 /** @param {Ticket} ticket @param {Status} status @param {number} ageMs */
 function outlook(ticket, status, ageMs) {
   const { forecast, holder, paused } = ticket;
   if (isStranded(ticket, status) && ticket.with && forecast?.successor) return `Follows ${ticket.with} to ${forecast.successor}`;
   if (isStranded(ticket, status)) return h("strong", { class: "critical" }, countdown(ticket, ageMs));
   if (holder && forecast?.successor && forecast.within_ms !== null) {
-    return `${forecast.successor} would take over within ${seconds(forecast.within_ms)}`;
+    return `${forecast.successor} would take over within ${seconds(forecast.within_ms)}${loss(forecast)}`;
   }
   if (paused) return state("warning", "Paused: no failover");
   if (holder && forecast) return state("warning", `No failover: ${forecast.obstacle ?? "no site can take over"}`);

@@ -136,7 +136,7 @@ pub async fn report(socket: &Path, resource: Name, ports: BTreeSet<u16>) -> Resu
 }
 
 /// Uses a connection of its own, so that a long reply delays no renewal.
-async fn ask<T: DeserializeOwned>(socket: &Path, request: Request) -> Result<T, ClientError> {
+pub(crate) async fn ask<T: DeserializeOwned>(socket: &Path, request: Request) -> Result<T, ClientError> {
     let mut stream = UnixStream::connect(socket)
         .await
         .map_err(|source| ClientError::Connect { path: socket.into(), source })?;

@@ -11,6 +11,7 @@ pub mod client;
 pub mod facts;
 pub mod findings;
 pub mod gate;
+pub mod replication;
 pub mod request;
 pub mod roll;
 pub mod site;

@@ -49,6 +49,11 @@ pub enum Request {
         /// The TCP ports on which the service listens at the holder.
         ports: std::collections::BTreeSet<u16>,
     },
+    /// Asks the resource's cluster whether the standby's copy is current. The answer is an object with that.
+    Replication {
+        /// The resource.
+        resource: Name,
+    },
     /// Names the previous holder for the `start` hooks under this token.
     SetPredecessor {
         /// The resource.
@@ -78,7 +83,7 @@ pub struct Check {
     pub resource: Name,
     /// The lease's token; 0 before the ticket is acquired.
     pub token: Token,
-    /// `before-acquire` or `check`.
+    /// `before-acquire`, `check` or `in-sync`.
     pub reason: Reason,
     /// The hook's `command`.
     pub command: Vec<String>,

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use sitegate_booth::{Additions, Choices, Conf, Imported, import, import_with};
-use sitegate_config::{Address, FENCED_FILE, FORMATION_FILE, Formation, MEMBER_FILE, MemberName, Role};
+use sitegate_config::{
+    Address, FENCED_FILE, FORMATION_FILE, Formation, MAX_LAG_DEFAULT, MEMBER_FILE, MemberName, Role,
+};
 use sitegate_host::diagnostic::{ConfigError, Period, Source};
 use sitegate_protocol::TicketName;
 use sitegate_terminal::exit::Exit;
@@ -16,7 +18,7 @@ use sitegate_terminal::failure::Failure;
 
 use crate::adopt::AdoptArgs;
 use crate::cluster::nodes::with_addresses;
-use crate::cluster::{Cluster, Given, Subject, stop_time};
+use crate::cluster::{Cluster, Given, Subject, has_drbd, stop_time};
 use crate::create::deploy::{Deployment, Predecessor};
 use crate::gate::tables;
 use crate::pki::SetupDirectory;
@@ -100,6 +102,17 @@ impl Migration<'_> {
         for (site, cluster) in &clusters {
             file = Source::new(FORMATION_FILE, with_addresses(&file, site, &cluster.addresses)?);
         }
+        let mut watched = String::new();
+        for ticket in
+            self.conf.tickets.iter().filter(|it| !it.manual && has_drbd(clusters.values(), &it.name))
+        {
+            file = Source::new(
+                FORMATION_FILE,
+                tables::with_max_lag(&file, ticket.name.as_str(), MAX_LAG_DEFAULT)?,
+            );
+            watched +=
+                &format!("  {} is on DRBD: {}\n", ticket.name, tables::watched_within(MAX_LAG_DEFAULT));
+        }
         let formation = Formation::parse(&file)?;
         let files = |directory: &SetupDirectory| {
             let mut files = Vec::new();
@@ -146,7 +159,7 @@ impl Migration<'_> {
             format!("  {} is {holder}, and {}\n", it.name, failover.as_deref().unwrap_or("is moved by hand"))
         });
         Ok(format!(
-            "{head}\n{}Fencing has {} s before it RESETS THE HOST; {}.\n\
+            "{head}\n{}{watched}Fencing has {} s before it RESETS THE HOST; {}.\n\
              Keep TCP port {} open between the own addresses of all nodes and the arbitrator; the floating addresses are not used.\n\
              Scripts that call `booth` or `geostore` now need the package sitegate-booth.\n{} holds the CA's key. No member needs it: keep it off them, and back it up.\n",
             tickets.collect::<String>(),

@@ -8,6 +8,7 @@ use sitegate_config::{Address, Formation, Host as HostName, MemberName};
 use sitegate_host::diagnostic::Period;
 use sitegate_pacemaker::adoption::Description;
 pub use sitegate_pacemaker::adoption::Subject;
+use sitegate_protocol::TicketName;
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 
@@ -209,9 +210,20 @@ pub fn stop_time<'c>(clusters: impl IntoIterator<Item = &'c Cluster>) -> StopTim
     }
 }
 
-/// Gives the Pacemaker resources among `workloads` the timers that `clusters` need, unless `timing` has others.
-pub fn fit(workloads: &mut [Workload], timing: &mut TimingArgs, clusters: &[Cluster]) {
-    for workload in workloads.iter_mut().filter(|it| it.cluster_resource().is_some()) {
+/// Whether DRBD replicates the data of `ticket` between these `clusters`, which are two.
+pub fn has_drbd<'c>(clusters: impl IntoIterator<Item = &'c Cluster>, ticket: &TicketName) -> bool {
+    Vec::from_iter(clusters.into_iter().map(|it| it.description.with_drbd.contains(ticket.as_str())))
+        == [true; 2]
+}
+
+/// Gives the Pacemaker resources among `gates` the timers that `clusters` need, unless `timing` has others.
+pub fn fit<'g>(
+    gates: impl Iterator<Item = (&'g TicketName, &'g mut Workload)>,
+    timing: &mut TimingArgs,
+    clusters: &[Cluster],
+) {
+    for (ticket, workload) in gates.filter(|(_, it)| it.cluster_resource().is_some()) {
+        workload.options.has_drbd = has_drbd(clusters, ticket);
         workload.options.stop_time = Some(stop_time(clusters));
         if workload.options.with.is_none() && timing.failover_within.is_none() {
             timing.expire = timing.expire.or(Some(EXPIRE));

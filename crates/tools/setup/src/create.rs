@@ -165,7 +165,7 @@ fn with_clusters(mut args: CreateArgs) -> Result<CreateArgs, Failure> {
         clusters.push(cluster);
     }
     if !clusters.is_empty() {
-        cluster::fit(&mut args.workloads.0, &mut args.timing, &clusters);
+        cluster::fit(args.tickets.iter().zip(&mut args.workloads.0), &mut args.timing, &clusters);
     }
     Ok(args)
 }

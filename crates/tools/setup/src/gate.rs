@@ -6,7 +6,7 @@ pub mod tables;
 mod timers;
 
 pub use args::{TimingArgs, Workloads};
-pub use options::{BalancerArgs, PerTicket, parse_url};
+pub use options::{BalancerArgs, PerTicket, parse_max_lag, parse_url};
 pub(crate) use timers::{
     ACQUIRE_AFTER_MAX, HEARTBEAT_QUICK, RESET_WITHIN, Timers, fitted, fitted_for, invalid, kill_within,
 };

@@ -179,7 +179,7 @@ impl Core {
                 self.reply(requester, &reply);
             }
             Completion::CaughtUp(requester, failed) => self.reply(requester, &Reply::Stopped { failed }),
-            Completion::Facts(requester, line) => self.send(requester.client, line),
+            Completion::Line(requester, line) => self.send(requester.client, line),
             Completion::Tried(requester, tried) => {
                 self.plan_tries.end(&tried, &mut self.findings);
                 self.reply(requester, &Reply::Stopped { failed: tried.failure });
@@ -718,6 +718,12 @@ impl Core {
             }
             site::Request::Facts { resource, ports } if rights == Rights::Everything => {
                 self.facts.begin(requester, (resource, ports), &self.plans.config, launcher, &self.runs.done)
+            }
+            site::Request::Replication { resource } if rights == Rights::Everything => {
+                let (line, done) =
+                    (self.clusters.replication(&self.plans.config, &resource), self.runs.done.clone());
+                tokio::spawn(async move { tell(&done, Completion::Line(requester, line.await)).await });
+                None
             }
             site::Request::TryPlan { resource, token, why } if rights == Rights::Everything => {
                 match self.pump.view(&resource).map(|view| view.state) {

@@ -25,6 +25,8 @@ pub struct LocalTicket {
     pub before_acquire: Option<Hook>,
     /// The health checks that run while this site holds the ticket.
     pub checks: Vec<Check>,
+    /// The hook that succeeds at the holder while the standby's copy is current.
+    pub in_sync: Option<Hook>,
     /// How long this site declines the ticket after its check has failed.
     pub check_hold: Duration,
     /// The time from the first failed health check of load balancers to a planned stop.
@@ -73,6 +75,7 @@ pub struct Check {
 pub(super) struct LocalTicketEntry {
     before_acquire: Option<CheckEntry>,
     check: Option<CheckEntry>,
+    in_sync: Option<HookEntry>,
     check_hold: Option<Spanned<Period>>,
     stop_delay: Option<Spanned<Period>>,
 }
@@ -85,6 +88,14 @@ struct CheckEntry {
     every: Option<Spanned<Period>>,
     within: Option<Spanned<Period>>,
     failures: Option<Spanned<NonZeroU32>>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct HookEntry {
+    command: Spanned<Vec<String>>,
+    user: Option<String>,
+    within: Option<Spanned<Period>>,
 }
 
 impl LocalTicketEntry {
@@ -117,8 +128,14 @@ impl LocalTicketEntry {
             let hint = "load balancers usually need a few seconds, as in stop-delay = \"2s\"";
             diagnostics.add(Diagnostic::at(source, long.span(), cause).hint(hint));
         }
+        let in_sync = self.in_sync.map(|HookEntry { command, user, within }| Hook {
+            within: bounded(within.as_ref(), BEFORE_ACQUIRE_WITHIN_DEFAULT, HOOK_MAX, source, diagnostics),
+            command: resolve_command(command, source, diagnostics),
+            user,
+        });
         LocalTicket {
             before_acquire,
+            in_sync,
             checks,
             check_hold: hold,
             stop_delay: stop_delay.map(|it| it.get_ref().get()),

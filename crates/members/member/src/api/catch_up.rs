@@ -147,7 +147,9 @@ async fn here<Shown: Future<Output = bool>>(
         let text = format!("catching up {} before the move; {me} still serves the clients", few(open.iter()));
         show(Progress::Waiting { text }).await.then_some(())?;
         let (name, result) = results.join_next().await?.ok()?;
-        if let Some(refusal) = refusal(&name, result) {
+        let configuration = api.shared.configuration.get();
+        let is_watched = configuration.formation.tickets.get(&name).is_some_and(|it| it.max_lag.is_some());
+        if let Some(refusal) = refusal(&name, result, is_watched) {
             return Some(refusal);
         }
         open.remove(&name);
@@ -155,13 +157,17 @@ async fn here<Shown: Future<Output = bool>>(
     None
 }
 
-fn refusal(replica: &TicketName, result: CatchUp) -> Option<Progress> {
+fn refusal(replica: &TicketName, result: CatchUp, is_watched: bool) -> Option<Progress> {
     let CatchUp::Failed(why) = result else { return None };
+    let hint = if is_watched {
+        "repair the replication, or wait until the standby is up to date"
+    } else {
+        "try again with fewer writes or a longer --timeout; --force moves it after a bounded wait"
+    };
     Some(Progress::Refused {
         code: RefusalCode::Unwilling,
         text: format!("{replica} has not caught up, so nothing was stopped: {why}"),
-        hint: "try again with fewer writes or a longer --timeout; --force moves it after a bounded wait"
-            .into(),
+        hint: hint.into(),
     })
 }
 
@@ -174,8 +180,8 @@ mod tests {
     #[test]
     fn only_a_failed_catch_up_refuses_the_move() {
         let db = TicketName::new("db").unwrap();
-        assert!(refusal(&db, CatchUp::Done).or(refusal(&db, CatchUp::Skipped)).is_none());
-        let refused = refusal(&db, CatchUp::Failed("too fast".into()));
+        assert!(refusal(&db, CatchUp::Done, false).or(refusal(&db, CatchUp::Skipped, true)).is_none());
+        let refused = refusal(&db, CatchUp::Failed("too fast".into()), false);
         assert_matches!(refused, Some(Progress::Refused { text, .. }) if text.ends_with("nothing was stopped: too fast"));
     }
 }

@@ -77,13 +77,8 @@ impl Api {
         let behind = Vec::from_iter(replicas.filter_map(|(name, ticket)| {
             Some((name.to_string(), self.shared.names.name(lost_primary(ticket, &outlook.prospects)?)))
         }));
-        let situation = Situation {
-            problems,
-            not_running: &running.others,
-            tickets: &tickets,
-            databases: &databases,
-            behind: &behind,
-        };
+        let situation =
+            Situation { problems, not_running: &running.others, tickets: &tickets, behind: &behind };
         Some(situation.impact(timestamp(unix_ms())))
     }
 

@@ -1,5 +1,6 @@
 //! Why a command was refused, and what to do instead.
 
+use sitegate_api::replication::force_command;
 use sitegate_api::{Progress, RefusalCode};
 use sitegate_assess::Facts;
 use sitegate_protocol::{
@@ -154,6 +155,9 @@ impl RefusedCommand<'_> {
                 format!("{ticket} is held only with {leader}, and {} holds {leader}", name(id))
             }
             CommandRefusal::Excluded(id) => format!("{} never holds {ticket}", name(id)),
+            CommandRefusal::Unmet(id, unmet, _) if *unmet == sitegate_config::not_out_of_sync() => {
+                format!("the copy of {ticket} at {} is out of sync", name(id))
+            }
             CommandRefusal::Unmet(id, unmet, attribute) => {
                 format!("{} may not hold {ticket}: {}", name(id), lack(unmet, attribute.as_ref()))
             }
@@ -290,6 +294,10 @@ impl RefusedCommand<'_> {
             CommandRefusal::Excluded(_) => {
                 "the ticket's `never` or `only` in formation.toml excludes the site".into()
             }
+            CommandRefusal::Unmet(id, unmet, _) if *unmet == sitegate_config::not_out_of_sync() => format!(
+                "repair the replication; if the holder is lost for good, `{}` accepts the loss",
+                force_command(&ticket.to_string(), &self.names.name(*id))
+            ),
             CommandRefusal::Unmet(id, unmet, _) => format!(
                 "once the prerequisite is met, set the attribute: `sitegate attr set {ticket} {} VALUE --site {}`",
                 unmet.name,

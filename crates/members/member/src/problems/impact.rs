@@ -1,7 +1,6 @@
 //! What the problems mean for the services: what clients see, what may be lost, and what happens next.
 
 use jiff::Timestamp;
-use sitegate_api::postgres::Database;
 use sitegate_api::{Forecast, Impact, Loss, Problem, ProblemId, Severity, TicketStatus};
 use sitegate_assess::TicketSample;
 use sitegate_host::clock::length;
@@ -13,7 +12,6 @@ pub(crate) struct Situation<'s> {
     pub(crate) not_running: &'s TicketSample,
     /// The first tickets whose holder is unreachable or whose service is down.
     pub(crate) tickets: &'s [TicketStatus],
-    pub(crate) databases: &'s [Database],
     /// The replicas whose last primary was lost while it replicated asynchronously, each with that site.
     pub(crate) behind: &'s [(String, String)],
 }
@@ -55,8 +53,7 @@ impl Situation<'_> {
     fn loss(&self) -> Option<String> {
         let expected = self.tickets.iter().filter_map(|ticket| {
             let forecast = stranded(ticket).filter(|it| it.successor.is_some())?;
-            let is_replica = self.databases.iter().any(|it| it.ticket == ticket.ticket);
-            let unbounded = || is_replica.then(|| "may lose its last writes".to_owned());
+            let unbounded = || forecast.loss_unknown.then(|| "may lose its last writes".to_owned());
             Some(format!("{} {}", ticket.ticket, forecast.loss.map(Loss::describe).or_else(unbounded)?))
         });
         let past =

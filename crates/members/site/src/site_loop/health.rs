@@ -16,6 +16,7 @@ impl SiteLoop {
         let check = hooks.as_ref().and_then(|it| it.service_check()).cloned();
         let is_new = self.started.get(ticket).is_none_or(|run| run.token != token);
         self.started.begin(ticket, token);
+        self.watch_replication(ticket, token);
         match &check {
             Some(check) if is_new => {
                 let within = self.errors.start_within.get(ticket).copied().unwrap_or_default();

@@ -24,6 +24,7 @@ impl SiteLoop {
         }
         let configuration = self.port.shared.configuration.get();
         let dependencies = &configuration.formation.dependencies;
+        dependencies.with_followers(ticket).for_each(|name| self.watchers.leave(name));
         // A service that is down has no clients to spare.
         let delay = |name| {
             configuration
@@ -87,6 +88,10 @@ impl SiteLoop {
             StopAction::Drained((ticket, token)) => {
                 let text = format!("the stop-delay of {ticket} is over (token {token})");
                 self.note(Some(&ticket), text, Content::Drained(TokenDetail { token }));
+            }
+            StopAction::CatchUp(lease, _) if self.is_watched(&lease.0) => {
+                let result = self.watchers.before_stop(&lease.0);
+                tokio::spawn(async move { events.send(StopEvent::CaughtUp(lease, result.await)) });
             }
             StopAction::CatchUp(lease, within) => {
                 let result = catch_up(client, lease.clone(), within);

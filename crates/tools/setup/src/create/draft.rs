@@ -124,6 +124,7 @@ formation = "{}"
             let own = acquire_after.get(gate.ticket).copied().unwrap_or(ACQUIRE_AFTER_MAX);
             (if gate.options.with.is_none() { tables::acquire_after(own) } else { String::new() })
                 + &tables::dependencies(gate.options)
+                + &tables::max_lag(kind, gate)
                 + &if self.observes() {
                     "# Back to the preferred site, so that each of its outages counts.\nfailback = true\n"
                         .to_owned()

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
-use sitegate_config::parse_ticket;
+use sitegate_config::{checked_max_lag, parse_ticket};
 use sitegate_host::diagnostic::{Period, Rejected};
 use sitegate_host::text::is_control;
 use sitegate_protocol::TicketName;
@@ -22,8 +22,6 @@ const AFTER: &str = "after";
 const HTTP_CHECK: &str = "http-check";
 const ACCEPT: &str = "accept";
 const MAX_LAG: &str = "max-lag";
-/// The agents make a pass at most once a second, and a standby qualifies at half of the limit.
-const MAX_LAG_MIN: Period = Period::from_secs(5);
 
 /// The option that opens the health check for load balancers.
 #[derive(Clone, Copy, Debug, Args)]
@@ -72,7 +70,7 @@ impl PerTicket {
     /// Gives each ticket's options to its workload.
     ///
     /// # Errors
-    /// A site's seat would run the HTTP check, although its nodes run the service, or a ticket without files has a
+    /// A site's seat would run the HTTP check, although its nodes run the service, or a ticket without copies has a
     /// lag limit.
     pub fn assign(&self, workloads: &mut [Workload]) -> Result<(), Failure> {
         for (position, workload) in workloads.iter_mut().enumerate() {
@@ -82,7 +80,7 @@ impl PerTicket {
             options.is_critical &= !(kind.flag == "unit" && subject.rsplit('.').next() == Some("timer"));
             let misplaced = [
                 (HTTP_CHECK, options.http_check.is_some() && kind.on_nodes.is_some()),
-                (MAX_LAG, options.max_lag.is_some() && !kind.lags()),
+                (MAX_LAG, options.max_lag.is_some() && !kind.lags() && kind.flag != "pacemaker"),
             ];
             if let Some((flag, _)) = misplaced.into_iter().find(|(_, is_misplaced)| *is_misplaced) {
                 return Err(Failure::new(Exit::Usage, format!("--{flag} does not apply to --{}", kind.flag)));
@@ -119,7 +117,7 @@ impl Args for PerTicket {
             flag(
                 MAX_LAG,
                 "TIME",
-                "With --files or --snapshots: let the standby take over only with a copy younger than this [default: 30s]",
+                "With --files, --snapshots or DRBD: let the standby take over only with a copy younger than this [default: 30s]",
             )
             .value_parser(parse_max_lag),
             flag(ACCEPT, "NAME", "Accept a finding, such as a cache that is not replicated; can be repeated"),
@@ -191,13 +189,7 @@ pub fn parse_url(text: &str) -> Result<String, Rejected> {
     Ok(text.to_owned())
 }
 
-fn parse_max_lag(text: &str) -> Result<Period, Rejected> {
-    let limit: Period = text.parse()?;
-    if limit.get() < MAX_LAG_MIN.get() {
-        return Err(Rejected::new(
-            "no standby could keep up with this",
-            format!("use {MAX_LAG_MIN} or more"),
-        ));
-    }
-    Ok(limit)
+/// The value of `--max-lag`.
+pub fn parse_max_lag(text: &str) -> Result<Period, Rejected> {
+    checked_max_lag(text.parse()?)
 }

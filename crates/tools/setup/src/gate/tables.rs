@@ -5,10 +5,13 @@ use std::time::Duration;
 use sitegate_backend::drivers::kubernetes::{CANARY, is_label};
 use sitegate_backend::drivers::reboot;
 use sitegate_check::CheckedTicket;
-use sitegate_host::diagnostic::Period;
+use sitegate_config::MAX_LAG_DEFAULT;
+use sitegate_host::clock::length;
+use sitegate_host::diagnostic::{ConfigError, Period, Source};
 use sitegate_host::few::few;
 
 use super::timers::{HEARTBEATS_LOST, RESET_WITHIN};
+use crate::drafts::editable;
 use crate::workload::{CURL, Gate, KILL_WITHIN, Kind, Pace, TicketOptions, quoted};
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
@@ -53,6 +56,43 @@ pub(crate) fn dependencies(TicketOptions { with, is_critical, after, .. }: &Tick
         text += &format!("# Started only once these tickets have started, at any site.\nafter = [{names}]\n");
     }
     text
+}
+
+const WATCHED: &str = "# A standby whose copy is older than this takes over only when forced. It adds the prerequisite \"auto in-sync eq yes\".\n";
+
+/// The lag limit of replication that sitegate only watches. A recipe has its limit in its level.
+fn watched(kind: &Kind, gate: &Gate<'_>) -> Option<Period> {
+    let found = (gate.options.has_drbd && !gate.is_manual).then_some(MAX_LAG_DEFAULT);
+    gate.options.max_lag.or(found).filter(|_| !kind.replicates)
+}
+
+/// The key `max-lag` of `[ticket.TICKET]` in formation.toml.
+pub(crate) fn max_lag(kind: &Kind, gate: &Gate<'_>) -> String {
+    watched(kind, gate).map(|limit| format!("{WATCHED}max-lag = \"{limit}\"\n")).unwrap_or_default()
+}
+
+/// The text of the formation.toml `file`, in which `ticket` has the lag limit `limit`.
+///
+/// # Errors
+/// The file is invalid.
+pub fn with_max_lag(file: &Source, ticket: &str, limit: Period) -> Result<String, ConfigError> {
+    let mut document = editable(file)?;
+    let keys = &mut document["ticket"][ticket];
+    let is_new = keys.get("max-lag").is_none();
+    keys["max-lag"] = toml_edit::value(limit.to_string());
+    if let Some(mut key) = keys.as_table_mut().filter(|_| is_new).and_then(|it| it.key_mut("max-lag")) {
+        key.leaf_decor_mut().set_prefix(WATCHED);
+    }
+    Ok(document.to_string())
+}
+
+/// What `max-lag` means for a ticket, as a clause.
+#[must_use]
+pub fn watched_within(limit: Period) -> String {
+    format!(
+        "a standby that has been behind for {} takes over only when forced",
+        length(limit.get().as_secs() * 1000)
+    )
 }
 
 /// The key `check` that `--http-check` writes.
@@ -162,6 +202,7 @@ pub(crate) fn described(
                 .to_owned()
         }),
         (!kind.replicates).then(|| match with {
+            _ if let Some(limit) = watched(kind, gate) => format!("Data      {}", watched_within(limit)),
             Some(_) => "Data      the other site gets only what another ticket replicates".to_owned(),
             None => "Data      sitegate does not replicate it: the other site starts with the files that it has".to_owned(),
         }),

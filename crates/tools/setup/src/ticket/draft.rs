@@ -112,7 +112,8 @@ impl Base<'_> {
                 &(kind.terms)(),
             ];
             let keys = if is_manual { "manual = true\n".to_owned() } else { leased.concat() };
-            let mut text = replaced(self.file, "ticket", &(keys + &tables::dependencies(gate.options)))?;
+            let keys = keys + &tables::dependencies(gate.options) + &tables::max_lag(kind, &gate);
+            let mut text = replaced(self.file, "ticket", &keys)?;
             if let Some(leader) = leader.filter(|_| !is_manual) {
                 text = self.with_shared_timers(
                     &text,

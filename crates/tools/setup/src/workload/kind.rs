@@ -113,8 +113,10 @@ pub struct TicketOptions {
     pub(crate) accepted: BTreeSet<String>,
     /// A URL that must answer at the holder.
     pub(crate) http_check: Option<String>,
-    /// How old a copy of files may be for its site to take over.
+    /// How old a copy may be for its site to take over.
     pub(crate) max_lag: Option<Period>,
+    /// Whether the adoption has found DRBD between two sites.
+    pub(crate) has_drbd: bool,
     pub(crate) stop_time: Option<StopTime>,
     /// What it takes to stop a unit.
     pub(crate) stop: Stop,

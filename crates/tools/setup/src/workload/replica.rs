@@ -15,8 +15,6 @@ use super::kind::{self, Gate, Kind, quoted};
 use crate::changes::change::Change;
 use crate::changes::errors::Errors;
 
-/// How old an asynchronous copy may be for its site to take over, unless the operator changes it.
-const MAX_LAG: Period = Period::from_secs(30);
 /// The time limit of the fence of a server that is handed back.
 const KILL_WITHIN: Duration = Duration::from_secs(10);
 
@@ -151,7 +149,13 @@ pub(super) fn level(Gate { subject, fence_within, .. }: &Gate<'_>, keys: &str) -
 }
 
 pub(super) fn lagging_level(gate: &Gate<'_>, recipe: &str) -> String {
-    level(gate, &format!("recipe = \"{recipe}\", max-lag = \"{}\"", gate.options.max_lag.unwrap_or(MAX_LAG)))
+    level(
+        gate,
+        &format!(
+            "recipe = \"{recipe}\", max-lag = \"{}\"",
+            gate.options.max_lag.unwrap_or(sitegate_config::MAX_LAG_DEFAULT)
+        ),
+    )
 }
 
 fn checks(gate: &Gate<'_>) -> String {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use sitegate_backend::cluster::ClusterSetup;
 use sitegate_backend::config::Config;
 use sitegate_backend::{Cluster, Registry};
+use sitegate_fence_client::replication::Replication;
 use sitegate_fence_client::wire::{Name, Token};
 
 /// By the back end's name.
@@ -32,6 +33,24 @@ impl Clusters {
     /// Sets the token in every cluster, because a reload may give the resource a ticket in any of them.
     pub(crate) fn set_token(&self, resource: &Name, token: Option<Token>) {
         self.0.values().for_each(|cluster| cluster.set_token(resource, token));
+    }
+
+    /// The answer to `replication`, as a line.
+    pub(crate) fn replication(
+        &self,
+        config: &Config,
+        resource: &Name,
+    ) -> impl Future<Output = String> + use<> {
+        let asked = config
+            .cluster_ticket(resource)
+            .and_then(|(backend, ticket)| Some(Arc::clone(self.0.get(backend)?).replication(ticket.clone())));
+        async {
+            let answer = match asked {
+                Some(asked) => asked.await,
+                None => Replication::None,
+            };
+            serde_json::to_string(&answer).expect("it has no maps") + "\n"
+        }
     }
 
     /// Does nothing unless `resource` runs in a cluster.

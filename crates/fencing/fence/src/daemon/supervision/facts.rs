@@ -65,7 +65,7 @@ impl Collector {
             let _turn = turns.lock().await;
             tell(
                 &done,
-                Completion::Facts(
+                Completion::Line(
                     requester,
                     line(&collect(&name, &resource, ports, replicated, &launcher).await),
                 ),

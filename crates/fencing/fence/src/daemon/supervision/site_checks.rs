@@ -151,7 +151,7 @@ fn hooks_in(file: &Path) -> BTreeSet<Hook> {
     let tables: Value =
         Source::read(file).and_then(|source| source.with_line_feeds().parse()).unwrap_or_default();
     let tickets = tables["ticket"].as_object().into_iter().flat_map(|all| all.values());
-    let hooks = tickets.flat_map(|ticket| [&ticket["before-acquire"], &ticket["check"]]);
+    let hooks = tickets.flat_map(|ticket| [&ticket["before-acquire"], &ticket["check"], &ticket["in-sync"]]);
     let read = |hook: &Value| {
         Some((
             serde_json::from_value(hook["command"].clone()).ok()?,

@@ -61,8 +61,8 @@ pub(crate) enum Completion {
     Checked(Requester, u64, Reply),
     /// The end of a catch-up, with why it has failed.
     CaughtUp(Requester, Option<String>),
-    /// The serialized facts of a resource.
-    Facts(Requester, String),
+    /// A serialized answer, such as the facts of a resource.
+    Line(Requester, String),
     /// The end of a try of a plan.
     Tried(Requester, Tried),
     /// The end of a test.

@@ -224,6 +224,16 @@ impl Preview<'_> {
             ),
         };
         self.notes.extend([steps, format!("Expected downtime: {downtime}.")]);
+        let is_unwatched = |name: &&&TicketName| {
+            route != Route::Stays
+                && observed.snapshot.tickets.get(name).is_some_and(|it| it.has_unwatched_data())
+        };
+        let unwatched = few(tickets.iter().filter(is_unwatched));
+        if !unwatched.is_empty() {
+            self.notes.push(format!(
+                "Data loss: unknown, because sitegate does not watch the replication of {unwatched}."
+            ));
+        }
         let down = tickets.iter().find_map(|ticket| self.api.why_service_down(ticket, observed));
         self.notes.extend(down.map(|why| format!("Note: {why}.")));
     }
