@@ -85,6 +85,8 @@ def on_disk(lab: Clusters) -> None:
     with lab.without_gap(db="paris"):
         said = lab.do("$", command, says="disk may take 300 s to stop", within_s=SLOW_S)
     expect("Fencing has 60 s" in said and "avoids any reset" in said, f"the summary explains the limit of fencing: {said}")
+    until("the loss is unknown", lambda: "the data loss is unknown" in lab.tiebreak.sh("sitegate status"), PATIENCE_S)
+    lab.do("$", "sitegate move db --to lyon --dry-run", says="Data loss: unknown")
     lab.move_to("lyon")
     node = lab.active()
     listed = node.sh("ln -s /usr/bin/sitegate /run/booth && /run/booth list")

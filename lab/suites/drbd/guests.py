@@ -1,6 +1,9 @@
 """Hosts that are prepared like any other, and then run under QEMU with Debian's kernel."""
 
+import os
 import shlex
+import shutil
+import stat
 import subprocess
 import time
 from pathlib import Path
@@ -32,6 +35,9 @@ class Guest(Host):
     def virtualise(self) -> None:
         self.end()
         self.is_virtual = True
+        # journald cannot take a folder over from 9p, so a whiteout hides it.
+        shutil.rmtree(journal := self.disk / "upper/var/log/journal")
+        os.mknod(journal, stat.S_IFCHR)
         run(["mount", "-t", "overlay", "overlay", "-o", f"lowerdir={self.disk}/upper:{host_root()}", str(self.disk / "root")])
         run(["mkfs.ext4", "-q", str(self.disk / "vda"), "512M"])
         run(["truncate", "--size=64M", str(self.disk / "vdb")])
@@ -44,7 +50,9 @@ class Guest(Host):
         if not self.is_virtual:
             return super().boot()
         shares = {"root": f"{self.disk}/root,readonly=on,multidevs=remap", "shared": self.lab.shared}
-        line = ["qemu-system-x86_64", "-accel", "tcg", "-m", "1536", "-nodefaults", "-display", "none", "-no-reboot", "-serial", "stdio"]
+        # A guest that is starved of CPU loses its lease, and is reset.
+        line = ["nice", "-n", "-10", "qemu-system-x86_64", "-accel", "tcg", "-m", "1536", "-nodefaults", "-display", "none"]
+        line += ["-no-reboot", "-serial", "stdio"]
         line += ["-kernel", str(image.kernel()), "-initrd", str(self.lab.disks / "initramfs")]
         line += ["-append", f"{KERNEL_OPTIONS} address={address(self.place)}", "-device", "virtio-rng-pci"]
         line += ["-nic", f"tap,ifname=tap0,script=no,downscript=no,model=virtio-net-pci,mac={mac(self.place)}"]

@@ -25,7 +25,7 @@ PAGE = Page(ROOT / "docs/drbd.md")
 NODES = {"paris": "paris1", "lyon": "lyon1"}
 # Emulated machines are about ten times slower than real ones.
 SLOW_S = 420
-TIMERS = "--expire 40s"
+TIMERS = "--expire 30s --fence-within 45s"
 CUT = ["tcp dport 7789 drop", "tcp sport 7789 drop"]
 COUNTER = "[Service]\nExecStart=/usr/bin/python3 -SEsB /srv/lab/counter.py /srv/data/count /srv/lab/%H.acks\n"
 
