@@ -450,6 +450,10 @@ fn names(sites: &[(&Member, Option<bool>)]) -> String {
     sites.iter().map(|(site, _)| site.name.as_str()).collect::<Vec<_>>().join(", ")
 }
 
+fn unchanged(summary: &str, change: &ChangeArgs) -> String {
+    format!("{}{summary}; nothing was changed", if change.dry_run { "dry run: " } else { "" })
+}
+
 fn finish(
     wait: &WaitArgs,
     text: &str,

@@ -52,15 +52,24 @@ def watched(lab: Clusters) -> None:
     expect(" lyon " not in lab.writes.read_text(), "lyon has never written")
     shutil.rmtree(state / "stalled")
     expect_in_sync(lab)
-    for site in ("lyon", "paris"):
+    for site in ("lyon", "paris", "lyon"):
         lab.expect_healthy()
         lab.move_to(site)
         expect_in_sync(lab)
 
+    within_s = lab.tiebreak.ticket("db")["forecast"]["within_ms"] / 1000
+    lab.on_each(lab.nodes("lyon"), Host.end)
+    for node in lab.nodes("lyon"):
+        (state / node.name).unlink()
+    until("paris takes over within the forecast", lambda: lab.tiebreak.ticket("db")["holder"] == "paris", within_s)
+    lab.expect_at("paris")
+    lab.revive("lyon")
+    lab.expect_healthy()
+    expect_in_sync(lab)
+
     (state / "cut").touch()
     lab.expect_problem("no-failover-target", "DRBD resource r0 is not connected")
     lab.expect_refused("move db --to lyon", "out of sync")
-    within_s = lab.tiebreak.ticket("db")["expire_ms"] / 1000 + lab.tiebreak.ticket("db")["acquire_after_ms"] / 1000
     lab.on_each(lab.nodes("paris"), Host.end)
     time.sleep(within_s + 5)
     expect(lab.tiebreak.ticket("db")["holder"] != "lyon", "nothing starts by itself")

@@ -38,6 +38,8 @@ class Guest(Host):
         # journald cannot take a folder over from 9p, so a whiteout hides it.
         shutil.rmtree(journal := self.disk / "upper/var/log/journal")
         os.mknod(journal, stat.S_IFCHR)
+        # Each login would start one, for five seconds.
+        (self.disk / "upper/etc/systemd/system/user@.service").symlink_to("/dev/null")
         run(["mount", "-t", "overlay", "overlay", "-o", f"lowerdir={self.disk}/upper:{host_root()}", str(self.disk / "root")])
         run(["mkfs.ext4", "-q", str(self.disk / "vda"), "512M"])
         run(["truncate", "--size=64M", str(self.disk / "vdb")])

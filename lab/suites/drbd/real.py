@@ -1,4 +1,8 @@
-"""docs/drbd.md with real DRBD. Each site has one node, and a counter on the replicated file system."""
+"""docs/drbd.md with real DRBD. Each site has one node, and a counter on the replicated file system.
+
+Under emulation, Pacemaker's tools miss their limit of 5 s during a transition. So tickets move in `booth-disk-drbd`, on an imitation,
+and this suite shows that the real DRBD reports what that one does.
+"""
 
 import re
 import shutil
@@ -26,6 +30,7 @@ NODES = {"paris": "paris1", "lyon": "lyon1"}
 # Emulated machines are about ten times slower than real ones.
 SLOW_S = 420
 TIMERS = "--expire 30s --fence-within 45s"
+CURRENT = ("connection:Connected", "replication:Established", "peer-disk:UpToDate")
 CUT = ["tcp dport 7789 drop", "tcp sport 7789 drop"]
 COUNTER = "[Service]\nExecStart=/usr/bin/python3 -SEsB /srv/lab/counter.py /srv/data/count /srv/lab/%H.acks\n"
 
@@ -89,8 +94,6 @@ class Sites(InstallLab):
         self.on_each(nodes, lambda node: node.sh("drbdadm create-md --force r0 && drbdadm up r0"))
         fill = "drbdadm new-current-uuid --clear-bitmap r0/0 && drbdadm primary r0 && mkfs.ext4 -q /dev/drbd0 && drbdadm secondary r0"
         nodes[0].sh(f"drbdadm wait-connect r0 && {fill}")
-        cluster.start(nodes[:1], nodes[1:])
-        self.expect_counting("paris")
 
     def acks(self) -> list[Ack]:
         files = {site: self.shared / f"{name}.acks" for site, name in NODES.items()}
@@ -109,41 +112,27 @@ class Sites(InstallLab):
         run = acks[max(index for index, it in enumerate(earlier) if it.verb == "found") : len(earlier)]
         return start, [it for it in run if it.number > start.number]
 
-    def note_drbd(self, when: str) -> None:
-        """Keeps what DRBD and its agent report, for whoever changes the imitation."""
-        ask = "drbdsetup events2 --now --statistics; drbdsetup show --show-defaults r0 | grep ping-; crm_attribute -l reboot -n master-disk -G"
-        with open(self.options.directory / "drbd.log", "a") as log:
-            for node in (it for it in self.guests.values() if it.is_running()):
-                log.write(f"# {node.name}, {when}\n{node.run('sh', '-c', ask, check=False).stdout}")
+    def expect_drbd(self, site: str, *words: str) -> None:
+        """Waits until DRBD reports all `words`. The log is for whoever changes the imitation."""
+        events = ""
 
-    def health(self) -> str:
-        return str(self.tiebreak.run("sitegate", "health", check=False).stdout)
+        def has_all() -> bool:
+            nonlocal events
+            events = self.guests[site].sh("drbdsetup events2 --now")
+            return all(it in events for it in words)
 
-    def expect_health(self, words: str) -> None:
         try:
-            until(f"health says {words!r}", lambda: time.sleep(1) or words in self.health(), SLOW_S)
-        except TimeoutError as error:
-            raise RuntimeError(f"{error}: {self.health()}") from error
+            until(f"{site} reports {words}", has_all, SLOW_S)
+        finally:
+            with open(self.options.directory / "drbd.log", "a") as log:
+                log.write(f"# {site}\n{events}\n")
 
-    def expect_in_sync(self) -> None:
-        self.expect_health("standby (within the lag limit)")
-        until("a failover is possible", lambda: time.sleep(1) or self.tiebreak.ticket("db")["forecast"]["successor"], SLOW_S)
-
-    def move_to(self, site: str) -> None:
-        self.do("$", f"sitegate move db --to {site} --timeout {SLOW_S}s", within_s=SLOW_S)
+    def promote(self, site: str) -> None:
+        self.guests[site].sh("drbdadm primary r0 && mount /dev/drbd0 /srv/data && systemctl start counter")
         self.expect_counting(site)
-        expect(not self.last_start()[1], f"the move loses nothing: {self.last_start()}")
-        self.expect_in_sync()
 
-    def go_back(self) -> None:
-        """Boots paris after a failover, and follows the page."""
-        self.guests["paris"].boot()
-        self.guests["paris"].sh("for _ in $(seq 200); do drbdadm dstate r0 | grep -q ^UpToDate && break; sleep 1; done; sleep 10", SLOW_S)
-        self.note_drbd("after the old primary's return")
-        self.follow(PAGE, "--discard-my-data")
-        self.note_drbd("after the discard")
-        self.expect_in_sync()
-        self.move_to("paris")
+    def demote(self, site: str) -> None:
+        self.guests[site].sh("systemctl stop counter && umount /srv/data && drbdadm secondary r0")
 
     def save_logs(self) -> None:
         for node in (it for it in self.guests.values() if it.is_running()):
@@ -152,77 +141,68 @@ class Sites(InstallLab):
         super().save_logs()
 
 
-def adopt(lab: Sites) -> None:
-    lab.note_drbd("connected")
-    said = lab.do("$", f"{PAGE.commands('sitegate create')[0][1]} {TIMERS}", within_s=2 * SLOW_S)
-    PAGE.expect_shown("sitegate create", said)
-    lab.expect_counting("paris")
-    expect(sum(it.verb == "found" for it in lab.acks()) == 1, "the adoption restarts nothing")
-    PAGE.expect_shown("sitegate drill", lab.do("$", "\n".join(it for _, it in PAGE.commands("sitegate drill")), within_s=2 * SLOW_S))
-    lab.expect_counting("paris")
-    expect(not lab.last_start()[1], "the drill loses nothing")
-    lab.expect_in_sync()
-
-
-def move_and_back(lab: Sites) -> None:
-    lab.move_to("lyon")
-    lab.move_to("paris")
-
-
-def link_breaks_during_move(lab: Sites) -> None:
-    """DRBD has not noticed the cut when the move begins."""
-    lab.desk.run("systemd-run", "--unit=move", "--collect", "--setenv=HOME=/root", "sh", "-c", f"cd {DESK}; sitegate move db --to lyon")
-    until("the move is recorded", lambda: lab.tiebreak.ticket("db")["preferred"] == "lyon", SLOW_S)
+def broken_link(lab: Sites) -> None:
+    lab.promote("paris")
+    lab.expect_drbd("paris", *CURRENT)
     lab.network.drop("drbd", CUT)
-    token, count = lab.tiebreak.ticket("db")["token"], len(lab.acks())
-    until("a new lease", lambda: time.sleep(1) or lab.tiebreak.ticket("db")["token"] > token, SLOW_S)
-    lab.expect_counting("paris")
-    expect(all(it.site == "paris" for it in lab.acks()[count:]) and not lab.last_start()[1], "the ticket comes back with all writes")
+    lab.expect_drbd("paris", "connection:Connecting", "peer-disk:DUnknown")
+    lab.expect_drbd("lyon", "connection:Connecting", " disk:UpToDate")
+    lab.guests["paris"].sh("dd if=/dev/urandom of=/srv/data/upload bs=1M count=8 conv=fsync")
     lab.network.heal("drbd")
-    lab.expect_in_sync()
+    lab.expect_drbd("paris", "replication:SyncSource", "peer-disk:Inconsistent")
+    lab.expect_drbd("paris", *CURRENT)
+
+
+def move(lab: Sites, old: str, new: str) -> None:
+    """The standby confirms the last write by seeing a secondary."""
+    lab.demote(old)
+    lab.expect_drbd(new, "connection:Connected role:Secondary", *CURRENT)
+    lab.promote(new)
+    expect(not lab.last_start()[1], f"the move loses nothing: {lab.last_start()}")
 
 
 def power_cut(lab: Sites) -> None:
-    forecast = lab.tiebreak.ticket("db")["forecast"]
+    move(lab, "paris", "lyon")
+    move(lab, "lyon", "paris")
     lab.guests["paris"].end()
-    cut_at = time.monotonic()
-    until("lyon has the ticket", lambda: time.sleep(0.5) or lab.tiebreak.ticket("db")["holder"] == "lyon", SLOW_S)
-    took_s = time.monotonic() - cut_at
-    lab.expect_counting("lyon")
-    lab.note_drbd("after the primary's power cut")
+    lab.expect_drbd("lyon", "connection:Connecting", " disk:UpToDate")
+    lab.promote("lyon")
     lost = lab.last_start()[1]
-    lost_s = lost[-1].at - lost[0].at if lost else 0
-    lab.say(f"  lyon took over after {took_s:.0f} s, and lacks {len(lost)} writes; the forecast was {forecast}")
-    expect(took_s * 1000 <= forecast["within_ms"] and lost_s * 1000 <= forecast["loss"]["at_most_ms"], "the forecast holds")
-    lab.go_back()
+    lab.say(f"  lyon lacks {len(lost)} acknowledged writes")
+    expect(not lost or lost[-1].at - lost[0].at < 10, "only what was on its way is lost")
+    lab.guests["paris"].boot()
+    lab.guests["paris"].sh("drbdadm up r0")
+    lab.expect_drbd("lyon", *CURRENT)
+    move(lab, "lyon", "paris")
 
 
-def old_copy(lab: Sites) -> None:
-    forecast = lab.tiebreak.ticket("db")["forecast"]
+def split_brain(lab: Sites) -> None:
     lab.network.drop("drbd", CUT)
-    cut_at = time.time()
-    lab.expect_health("NOT IN SYNC")
-    lab.say(f"  lyon was out of sync {time.time() - cut_at:.0f} s after the cut")
-    lab.expect_health("the copy at lyon is out of sync since")
-    lab.note_drbd("with the link cut")
-    lab.do("$", "sitegate move db --to lyon", 1, "the copy of db at lyon is out of sync")
-    lab.guests["paris"].end()
-    count = len(lab.acks())
-    lab.network.heal("drbd")
-    force = PAGE.commands("replica force")[0][1]
-    lab.expect_health(f"old; to accept the loss, run `{force}`")
-    time.sleep(forecast["within_ms"] / 1000 + 20)
-    expect(len(lab.acks()) == count and lab.tiebreak.ticket("db")["holder"] != "lyon", "nothing starts by itself")
-    lab.say(f"  {lab.health().split('|')[0]}")
-    lab.do("$", f"{force} </dev/null", 2, "LOSES every write")
-    lab.do("$", f"{force} --yes-lose-commits --timeout {SLOW_S}s", within_s=SLOW_S)
-    lab.expect_counting("lyon")
+    for site in NODES:
+        lab.expect_drbd(site, "connection:Connecting")
+    lab.expect_counting("paris")
+    lab.demote("paris")
+    lab.promote("lyon")
     expect(lab.last_start()[1], "the copy was old")
-    lab.go_back()
+    lab.network.heal("drbd")
+    until("DRBD gives up", lambda: any("StandAlone" in it.sh("drbdadm cstate r0") for it in lab.guests.values()), SLOW_S)
+    lab.follow(PAGE, "--discard-my-data")
+    lab.expect_drbd("lyon", *CURRENT)
+    move(lab, "lyon", "paris")
+    lab.demote("paris")
+
+
+def adopt(lab: Sites) -> None:
+    cluster.start([lab.guests["paris"]], [lab.guests["lyon"]])
+    lab.expect_counting("paris")
+    count = len(lab.acks())
+    PAGE.expect_shown("sitegate create", lab.do("$", f"{PAGE.commands('sitegate create')[0][1]} {TIMERS}", within_s=2 * SLOW_S))
+    lab.expect_counting("paris")
+    expect(all(it.verb == "wrote" for it in lab.acks()[count:]), "the adoption restarts nothing")
 
 
 def stories(lab: Sites) -> None:
-    for story in (adopt, move_and_back, link_breaks_during_move, power_cut, old_copy):
+    for story in (broken_link, power_cut, split_brain, adopt):
         began = time.monotonic()
         story(lab)
         lab.say(f"{story.__name__}: {time.monotonic() - began:.0f} s")

@@ -14,8 +14,7 @@ use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 use tokio::time::{Instant, sleep};
 
-use super::set::unchanged;
-use super::{ChangeArgs, finish, releases};
+use super::{ChangeArgs, finish, releases, unchanged};
 use crate::api::client::client_of;
 
 /// How long the holder may take to store an attribute after a change of its configuration.

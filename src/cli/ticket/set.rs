@@ -8,7 +8,7 @@ use sitegate_host::diagnostic::Period;
 use tokio::time::{sleep, timeout};
 
 use super::sites::Sites;
-use super::{ChangeArgs, finish, releases};
+use super::{ChangeArgs, finish, releases, unchanged};
 use crate::api::client::client_of;
 use sitegate_setup::gate::{parse_max_lag, parse_url};
 use sitegate_setup::ticket::draft::Base;
@@ -77,10 +77,6 @@ async fn set_check(url: String, change: &ChangeArgs) -> Result<(), Failure> {
     sites.edit(&edit).await?;
     sites.write_bundles(old.file.text());
     finish(&wait, &summary, true, &[])
-}
-
-pub(super) fn unchanged(summary: &str, change: &ChangeArgs) -> String {
-    format!("{}{summary}; nothing was changed", if change.dry_run { "dry run: " } else { "" })
 }
 
 /// A plan has to fit the timers at every moment, so shorter plans come before them, and longer ones after.

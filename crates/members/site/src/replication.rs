@@ -79,7 +79,7 @@ impl Watchers {
         }
         let ((questions, asked), (has_ended, ended)) = (mpsc::channel(1), watch::channel(false));
         let context = context();
-        let store = Store::new(&context, ticket, token);
+        let store = Store::new(&context.shared, &context.handle, ticket, token);
         let mut task = JoinSet::new();
         task.spawn(
             Watcher { context, ticket: ticket.clone(), token, store, judge: Judge::default(), ended }

@@ -12,6 +12,7 @@ use crate::quorum::{Lack, Quorum, Voter};
 use crate::seen::Seen;
 use crate::survey::Survey;
 use crate::symptom::Symptom;
+use crate::words::timestamp;
 
 /// How long members may differ: they restart, reload and join one after the other.
 const CHANGE_GRACE: Duration = Duration::from_secs(5);
@@ -264,12 +265,6 @@ pub fn expiry(not_after: SystemTime, now: SystemTime) -> String {
 /// `time` in seconds since 1970.
 pub fn unix_seconds(time: SystemTime) -> u64 {
     time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
-}
-
-/// A Unix time in ms as a timestamp.
-pub fn timestamp(unix_ms: u64) -> jiff::Timestamp {
-    let time = i64::try_from(unix_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-    time.unwrap_or(jiff::Timestamp::MAX)
 }
 
 fn time_of_day(unix_ms: u64) -> String {

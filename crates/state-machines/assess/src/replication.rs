@@ -5,10 +5,10 @@ use sitegate_api::postgres::{Database, IN_SYNC, InSync, Mode, Server, ServerRole
 use sitegate_api::replication::{BEHIND, Behind, WATCH, Watch, force_command};
 use sitegate_protocol::{Attribute, Ballot, Hindrance, MemberId, Tenancy, TicketName};
 
-use crate::formation::timestamp;
 use crate::prospects::Prospects;
 use crate::settle::Obstacle;
 use crate::snapshot::Ticket;
+use crate::words::timestamp;
 
 fn attribute<'t>(ticket: &'t Ticket, site: MemberId, name: &str) -> Option<&'t Attribute> {
     ticket.view.attributes_at(site)?.of.get(name)

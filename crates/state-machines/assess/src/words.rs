@@ -6,6 +6,13 @@ use sitegate_protocol::{Hindrance, MemberId, NoReceipt};
 use crate::prospects::Prospects;
 use crate::settle::{Obstacle, Outcome, Route, Start};
 
+/// A Unix time in ms as a timestamp.
+#[must_use]
+pub fn timestamp(unix_ms: u64) -> jiff::Timestamp {
+    let time = i64::try_from(unix_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    time.unwrap_or(jiff::Timestamp::MAX)
+}
+
 /// The hindrance as a clause that follows the site's name.
 fn hindered(why: &Hindrance) -> String {
     match why {

@@ -15,7 +15,6 @@ use sitegate_member::state::shared::Shared;
 use sitegate_protocol::{Attributes, MemberId, TicketName, Token};
 use tracing::{info, warn};
 
-use super::Context;
 use super::mark::Mark;
 
 const WRITE_WITHIN: Duration = Duration::from_secs(5);
@@ -36,7 +35,7 @@ pub(super) struct Store {
 }
 
 impl Store {
-    pub(super) fn new(Context { shared, handle, .. }: &Context, ticket: &TicketName, token: Token) -> Self {
+    pub(super) fn new(shared: &Arc<Shared>, handle: &Handle, ticket: &TicketName, token: Token) -> Self {
         Self {
             client: Client::unix(shared.configuration.get().local.socket.clone()),
             shared: Arc::clone(shared),
