@@ -5,9 +5,11 @@ import shutil
 import sqlite3
 import subprocess
 import tempfile
+import time
 import unittest
 from pathlib import Path
 
+from lab import ROOT
 from lab.rig.copied_files import DATA_SET, Site, enter_namespaces
 from lab.rig.machine import until
 
@@ -46,6 +48,7 @@ class FilesRecipe(unittest.TestCase):
 
     def copy(self):
         self.standby.variables["SITEGATE_DATA_SET"] = DATA_SET
+        self.primary.run("position")
         for words in (["fetch"], ["keep", f"{self.standby.data}.diverged-1"], ["copy"]):
             self.standby.run(*words)
         return self.standby.own / "diverged-1"
@@ -61,37 +64,89 @@ class FilesRecipe(unittest.TestCase):
         self.assertIn(words, done.stderr.splitlines()[-1])
 
     def come_to_rest(self):
-        """Follows until a pass is skipped, which shows in a file that only the standby has."""
+        until("the standby rests", lambda: self.primary.run("position") and self.standby.run("follow") == "rests", 30)
 
-        def is_skipped():
-            write(self.standby, damage="")
-            self.follow()
-            return "damage" in contents(self.standby.data)
+    def test_the_position_stands_still_until_a_file_changes(self):
+        Path(self.primary.variables["SITEGATE_RUN"], "serves").touch()
+        before = self.primary.run("observe")
+        self.assertEqual(self.primary.run("observe"), before)
+        os.chmod(self.primary.data / "old", 0o600)
+        self.assertGreater(int(self.primary.run("observe").split()[1]), int(before.split()[1]))
 
-        # Its deletion keeps the next pass due.
-        until("a pass is skipped", lambda: self.follow() or self.follow() or is_skipped(), 30)
-
-    def test_unchanged_files_count_as_copied_until_a_change_or_doubt(self):
+    def test_a_standby_at_rest_asks_only_for_its_own_damage(self):
+        write(self.primary, folder__photo="photo")
         self.come_to_rest()
-        self.assertEqual((self.standby.own / "copied").read_text(), (self.primary.own / "stamp").read_text())
-        old, settled = self.primary.data / "old", Path(self.standby.variables["SITEGATE_RUN"]) / "settled"
+        shutil.rmtree(self.standby.data / "folder")
+        write(self.standby, old="OLD", stray="")
+        self.standby.run("follow", "quiet")
+        self.assertEqual(contents(self.standby.data), contents(self.primary.data))
+        self.come_to_rest()
+        self.daemon.kill()
+        self.daemon.wait()
+        self.assertEqual(self.standby.run("follow", "quiet"), "rests")
+        (self.standby.data / "old").unlink()
+        self.assertEqual(self.standby.attempt("follow", "quiet").returncode, 1)
+        self.assertEqual((self.standby.own / "copied").read_text(), "none 0\n")
 
-        def rewrite():
-            times = old.stat()
-            old.write_text("new")
-            os.utime(old, ns=(times.st_atime_ns, times.st_mtime_ns))
+    def test_a_former_primary_needs_no_file_compared(self):
+        self.primary.run("demote")
+        self.standby.run("follow")
+        self.primary, self.standby = self.standby, self.primary
+        self.primary.promote()
+        self.serve(self.primary)
+        self.standby.run("rejoin")
+        (self.home / "rsync").write_text(f'#!/bin/sh\ntee -a {self.home}/listed | {shutil.which("rsync")} "$@"\n')
+        (self.home / "rsync").chmod(0o755)
+        self.standby.variables["PATH"] = f"{self.home}:{os.environ['PATH']}"
+        write(self.primary, new="new")
+        self.follow()
+        self.assertEqual((self.home / "listed").read_text().split("\0"), ["./.sitegate", "./new", ""])
 
-        for name, change in {
-            "an old pass": lambda: settled.write_text(f"-300 {settled.read_text().partition(' ')[2]}"),
-            "a setting": lambda: self.standby.variables.update(RECIPE_EXCLUDE="/cache"),
-            "a primary without stamps": lambda: self.standby.run("follow"),
-            "the same size and time": rewrite,
-        }.items():
-            with self.subTest(name):
-                self.come_to_rest()
-                change()
+    def test_a_walk_that_takes_too_long_leaves_the_comparison_to_rsync(self):
+        self.primary.variables["SITEGATE_WALK_WITHIN_MS"] = "0"
+        write(self.primary, new="new")
+        self.follow()
+        self.assertEqual((contents(self.standby.data), self.standby.run("follow")), (contents(self.primary.data), ""))
+
+    def test_a_pair_copies_while_either_site_has_an_old_release(self):
+        for number, old in enumerate((self.primary, self.standby)):
+            old.recipe = ROOT / "tests/recipe-files-0.3.0"
+            self.primary.run("position")
+            for name in ("first", "second"):
+                write(self.primary, **{f"{name}{number}": name})
                 self.follow()
-                self.assertNotIn("damage", contents(self.standby.data))
+                self.assertEqual(contents(self.standby.data), contents(self.primary.data))
+            del old.recipe
+
+    def test_the_index_shows_no_private_name(self):
+        for mode, expected in ((0o755, 0o444), (0o700, 0o440)):
+            self.primary.data.chmod(mode)
+            self.primary.run("position")
+            self.assertEqual({it.stat().st_mode & 0o777 for it in (self.primary.own / "index-1").iterdir()}, {expected})
+
+    def test_patterns_leave_out_what_they_do_in_rsync(self):
+        names = ("a", "a.tmp", "d__a", "d__e__a", "d__e__b.tmp", "cd__a", "v1", "vx", "s*r", "star", "b\\s", "]")
+        write(self.primary, **dict.fromkeys(names, ""))
+        patterns = "a /a d/a /d/*/a d/** **/a /**/a **.tmp *.tmp e/ a/ d/*** */a ?/e v[0-9] v[![:digit:]] s\\*r s*r b\\s []] d**a /*/ ["
+        for pattern in patterns.split():
+            with self.subTest(pattern):
+                plain = self.home / "plain"
+                subprocess.run(["rsync", "-a", "--delete-excluded", f"--filter=- {pattern}", f"{self.primary.data}/", plain], check=True)
+                for site in (self.primary, self.standby):
+                    site.variables["RECIPE_EXCLUDE"] = pattern
+                self.come_to_rest()
+                # The pass that repairs this has only the walks to go by.
+                for name in contents(self.standby.data):
+                    (self.standby.data / name.replace("__", "/")).unlink()
+                self.follow()
+                self.assertEqual(contents(self.standby.data), contents(plain))
+
+    def test_a_link_of_another_user_is_named(self):
+        (link := self.home / "current").symlink_to(self.primary.data)
+        self.primary.variables["SITEGATE_DIRECTORY"] = str(link)
+        self.assertEqual(self.primary.run("advise"), "")
+        os.lchown(link, 1234, 1234)
+        self.assertIn(f"the link {link} does not belong to root", self.primary.run("advise"))
 
     def test_a_copy_keeps_only_the_files_that_differ(self):
         self.assertFalse(self.copy().exists())
@@ -104,7 +159,7 @@ class FilesRecipe(unittest.TestCase):
         self.assertEqual(self.standby.own.stat().st_mode & 0o777, 0o700)
 
     def test_a_hand_back_removes_what_a_killed_verb_has_left(self):
-        for name in ("stamp.new", "quiet.new", "id"):
+        for name in ("stamp.new", "listing-1.new", "id"):
             (self.primary.own / name).touch()
         self.primary.run("hand-back", "holder")
         self.assertFalse(self.primary.own.exists())
@@ -132,17 +187,18 @@ class FilesRecipe(unittest.TestCase):
         self.assertEqual({path.stat().st_uid for path in (self.standby.data, self.standby.data / "folder")}, {1234})
 
     def test_a_deletion_is_confirmed_at_last_although_files_keep_vanishing(self):
-        write(self.primary, other="")
         (self.primary.data / "old").unlink()
         # A real race cannot be had in every pass, so this rsync only claims one.
         (self.home / "rsync").write_text(f'#!/bin/sh\n{shutil.which("rsync")} "$@" && exit 24\n')
         (self.home / "rsync").chmod(0o755)
         self.standby.variables["PATH"] = f"{self.home}:{os.environ['PATH']}"
-        for _ in range(2):
+        for text in "ab":
+            write(self.primary, other=text)
             self.follow()
         self.assertEqual(list(contents(self.standby.own / "removed").values()), ["old"])
         for _ in range(40):
             self.primary.run("position")
+        write(self.primary, other="c")
         self.follow()
         self.assertEqual(contents(self.standby.own / "removed"), {})
 
@@ -151,6 +207,7 @@ class FilesRecipe(unittest.TestCase):
         (self.standby.data / ".sitegate-id").write_text(DATA_SET)
         self.follow()
         subprocess.run(["setfacl", "--modify=user:1234:rw", self.primary.data / "old"], check=True)
+        self.primary.run("position")
         self.assert_fails(self.standby, "follow", 'acls = "no"')
         self.standby.variables["RECIPE_ACLS"] = "no"
         self.follow()
@@ -181,6 +238,7 @@ class FilesRecipe(unittest.TestCase):
         self.follow()
         subprocess.run(["umount", volume], check=True)
         # The primary has not noticed yet.
+        (self.standby.data / "mail box/letter").touch()
         for _ in range(3):
             self.standby.run("follow")
         self.assert_fails(self.primary, "position", "mail box is no longer mounted")
@@ -260,6 +318,8 @@ class FilesRecipe(unittest.TestCase):
     def test_only_files_that_never_arrived_are_restored(self):
         write(self.primary, page="draft", secret="private", excluded__moved="moved")
         self.standby.variables["RECIPE_EXCLUDE"] = "/excluded"
+        # What has changed within a tick of the kernel's clock before a walk may be newer than that walk.
+        until("the clock has ticked", lambda: time.time() > (self.primary.data / "excluded/moved").stat().st_ctime + 0.01, 5)
         self.follow()
         (self.primary.data / "excluded").rename(self.primary.data / "album")
         write(self.primary, inbox__lost="lost", emptied="", both="ours")
@@ -280,6 +340,7 @@ class FilesRecipe(unittest.TestCase):
     def test_a_standby_follows_a_rename_that_does_not_fit_twice(self):
         self.use_small_volume()
         (self.primary.data / "albums").rename(self.primary.data / "renamed")
+        self.primary.run("position")
         self.assertEqual(self.standby.attempt("follow").returncode, 3)
         self.assertEqual(len(contents(self.standby.data / "albums")), 6)
         self.standby.run("rejoin")
@@ -291,6 +352,7 @@ class FilesRecipe(unittest.TestCase):
         shutil.rmtree(self.primary.data / "albums")
         for letter in "ab":
             write(self.primary, large=letter * 600_000)
+            self.primary.run("position")
             self.assertEqual(self.standby.attempt("follow").returncode, 3)
             if self.standby.attempt("rejoin").returncode != 0:
                 self.standby.run("rejoin")
@@ -300,6 +362,7 @@ class FilesRecipe(unittest.TestCase):
         self.use_small_volume()
         (self.primary.data / "albums").rename(self.primary.data / "renamed")
         write(self.primary, large="x" * 600_000)
+        self.primary.run("position")
         for verb in ("follow", "rejoin"):
             self.assert_fails(self.standby, verb, "this site has room for")
         self.assertEqual(len(contents(self.standby.data / "albums")), 6)

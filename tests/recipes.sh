@@ -8,8 +8,9 @@ set -euo pipefail
 sitegate=${1:?usage: tests/recipes.sh PROGRAMS [OPTION...]}/sitegate
 shift
 root=$(realpath "$(dirname "$0")/..")
-env --chdir="$root" python3 -B -m tests.files_recipe
-env --chdir="$root" SITEGATE_REPLICA="$(realpath "$sitegate-replica")" python3 -B -m tests.snapshots_recipe
+for module in files_recipe files_exact snapshots_recipe; do
+    env --chdir="$root" SITEGATE_REPLICA="$(realpath "$sitegate-replica")" python3 -B -m "tests.$module"
+done
 # CI, which picks stories, has the lab's suite of that name instead.
 [ "$#" != 0 ] || "$sitegate" recipe test snapshots
 "$sitegate" recipe test files "$@"
@@ -30,5 +31,5 @@ finds() {
 }
 # Like MariaDB by default, this primary stops waiting for its standby by itself.
 finds mariadb 's/^NEVER_MS=.*/NEVER_MS=500/' 'acknowledged writes were lost' --story holder-isolated
-finds files 's/^keep)$/& exit 0/' '.keep. has not saved' --story standby-forced --max-lag 5s
+finds files 's/^up)$/keep) ;;\n&/' '.keep. has not saved' --story standby-forced --max-lag 5s
 echo "the planted mistakes were found"

@@ -12,6 +12,7 @@ pub mod mariadb;
 pub(crate) mod policy;
 mod process;
 mod product;
+mod rest;
 mod role_socket;
 mod server;
 mod shell;
@@ -19,4 +20,5 @@ mod throttle;
 pub(crate) mod verbs;
 
 pub use server::{Server, levels};
+pub use sitegate_files::users_link;
 pub use verbs::Recipe;

@@ -27,8 +27,8 @@ pub const BUILT_IN: [BuiltIn; 3] = [
         replicated: &[],
         // A deploy may replace any of the copied files, and the standby follows that.
         anchors: &["."],
-        has_slow_passes: true,
-        frequent_verbs: &["role", "observe", "peer", "follow"],
+        walks: true,
+        frequent_verbs: &[],
         send_stall_max: None,
         needs_btrfs: false,
     },
@@ -37,7 +37,7 @@ pub const BUILT_IN: [BuiltIn; 3] = [
         is_asynchronous: false,
         replicated: &[],
         anchors: &["mysql", IDENTIFIER],
-        has_slow_passes: false,
+        walks: false,
         frequent_verbs: &["role", "observe", "peer", "follow", "backlog"],
         send_stall_max: None,
         needs_btrfs: false,
@@ -47,7 +47,7 @@ pub const BUILT_IN: [BuiltIn; 3] = [
         is_asynchronous: true,
         replicated: &[SUBVOLUME, COPIES],
         anchors: &[SUBVOLUME],
-        has_slow_passes: false,
+        walks: false,
         frequent_verbs: &[],
         // Sending holds no lock of the application, and a few compressed bytes can take minutes to unpack.
         send_stall_max: Some(Duration::from_mins(30)),
@@ -84,8 +84,8 @@ pub struct BuiltIn {
     pub replicated: &'static [&'static str],
     /// The entries of the directory that a restore replaces, and the running server never does.
     pub anchors: &'static [&'static str],
-    /// Whether a pass takes long although little has changed.
-    pub has_slow_passes: bool,
+    /// Whether each pass reads the metadata of all data. Its position then stands still at rest, and the primary announces each change.
+    pub walks: bool,
     /// The verbs that the agent runs in a shell which it keeps.
     pub frequent_verbs: &'static [&'static str],
     /// How long the reader of `send` may stall, if not `standby-timeout`.

@@ -1,6 +1,6 @@
 //! The position for which a primary waits, as an attribute. Each new value starts the standby's next pass.
 //!
-//! This only saves time. Without a quorum, or beside an older release, the standby's regular passes do the work.
+//! Safety does not depend on it. Without a quorum, or beside an older release, the standby's regular passes do the work.
 
 use crate::marks::Marks;
 use crate::store::{View, value};
@@ -11,9 +11,10 @@ const LAST: &str = " last";
 /// A pass that has fetched more is not cancelled, because a partly fetched file would start again.
 const WASTED_BYTES_MAX: u64 = 1 << 20;
 
-pub(super) async fn announce(marks: &Marks, position: u64, is_last: bool) {
+/// Returns whether a quorum has stored it.
+pub(super) async fn announce(marks: &Marks, position: u64, is_last: bool) -> bool {
     let suffix = if is_last { LAST } else { "" };
-    let _ = marks.store.report(ATTRIBUTE, Some(format!("{position}{suffix}"))).await;
+    marks.store.report(ATTRIBUTE, Some(format!("{position}{suffix}"))).await.is_ok()
 }
 
 /// The announcement of `site`.

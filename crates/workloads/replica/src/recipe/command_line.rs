@@ -11,11 +11,13 @@ use sitegate_backend::drivers::replica::{BuiltIn, PROGRAM, Replica};
 use sitegate_backend::report_by;
 use sitegate_config::DIRECTORY_DEFAULT;
 use sitegate_host::diagnostic::Period;
-use sitegate_host::process;
+use sitegate_host::text::one_line;
+use sitegate_host::{errln, outln, process};
 use tokio::time::timeout_at;
 
 use super::server::{Instance, Server};
 use super::throttle::throttle;
+use super::verbs::CANNOT;
 use super::{hooks, mariadb};
 use crate::error::{Error, Result};
 use crate::processes::DirectoryId;
@@ -71,6 +73,9 @@ enum Arguments {
     /// Called by the recipe `snapshots`: copies standard input to standard output at so many bytes a second
     #[command(hide = true)]
     Throttle { rate: NonZeroU64 },
+    /// A verb of the recipe `files`
+    #[command(hide = true)]
+    Files { verb: String, arguments: Vec<String> },
     /// Called by the recipe `mariadb`
     #[command(hide = true, subcommand)]
     Mariadb(mariadb::Helper),
@@ -103,8 +108,13 @@ enum Hook {
 pub fn main(version: &'static str) -> ExitCode {
     let matches = Arguments::command().version(version).get_matches();
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    // It needs no more rights than its directories do.
+    if let Arguments::Files { verb, arguments } = &arguments {
+        return files(verb, arguments);
+    }
     program::answer(PROGRAM, async {
         match arguments {
+            Arguments::Files { .. } => unreachable!("see above"),
             Arguments::Agent { config } => program::agent::<Instance>(&config).await,
             Arguments::Ready { directory } => {
                 hooks::ready(&Instance::published(&directory)?).await.map(Answer::Yes)
@@ -132,6 +142,26 @@ pub fn main(version: &'static str) -> ExitCode {
             }
         }
     })
+}
+
+fn files(verb: &str, arguments: &[String]) -> ExitCode {
+    let variables =
+        std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    match sitegate_files::run(
+        verb,
+        &Vec::from_iter(arguments.iter().map(String::as_str)),
+        variables.collect(),
+    ) {
+        Ok(output) => {
+            output.lines().for_each(|line| outln!("{line}"));
+            ExitCode::SUCCESS
+        }
+        Err(sitegate_files::Error::Cannot) => CANNOT.into(),
+        Err(error) => {
+            errln!("{}", one_line(error.to_string().trim()));
+            ExitCode::FAILURE
+        }
+    }
 }
 
 async fn send(directory: &Path, request: &str) -> Result<String> {

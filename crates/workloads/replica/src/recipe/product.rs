@@ -6,7 +6,7 @@ use sitegate_api::postgres::{Copied, RECIPE};
 use sitegate_backend::drivers::replica::{BuiltIn, IDENTIFIER};
 use tokio::time::{Instant, sleep};
 
-use super::server::{Flag, Instance, QUICK, SLOW, Server};
+use super::server::{Flag, Instance, QUICK, SLOW, Server, walk_within};
 use super::verbs::Role;
 use super::{awaited, kept};
 use crate::error::{Error, Result};
@@ -18,6 +18,8 @@ pub(super) const POLL_EVERY: Duration = Duration::from_millis(100);
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
 /// In asynchronous mode, the pause is the lag limit divided by this number, if that is longer.
 const PASSES_PER_MAX_LAG: u32 = 10;
+/// The pause after a pass that walks, as a multiple of its length, within those limits.
+const PAUSE_PER_WALK: u32 = 30;
 /// How long a promotion waits for a stopped server to start.
 const UP_WITHIN: Duration = Duration::from_secs(10);
 const COMPARE_WITHIN: Duration = Duration::from_secs(3);
@@ -78,11 +80,11 @@ impl Product for Server {
     }
 
     async fn last_position(&self) -> Result<u64> {
-        self.recipe.number("position", QUICK).await
+        self.recipe.number("position", self.position_within()).await
     }
 
     async fn announce_last(&self, position: u64) {
-        if BuiltIn::named(&self.options.recipe).is_some_and(|it| it.has_slow_passes)
+        if self.walks()
             && let Ok(instance) = Instance::published(&self.directory)
         {
             awaited::announce(&instance.marks(), position, true).await;
@@ -118,7 +120,17 @@ impl Server {
     /// longer pause.
     pub(super) fn pause(&self, took: Duration) -> Duration {
         let share = self.options.max_lag.unwrap_or_default() / PASSES_PER_MAX_LAG;
-        took.clamp(share, 2 * share).max(PAUSE)
+        took.saturating_mul(if self.walks() { PAUSE_PER_WALK } else { 1 }).clamp(share, 2 * share).max(PAUSE)
+    }
+
+    /// See [`BuiltIn::walks`].
+    pub(super) fn walks(&self) -> bool {
+        BuiltIn::named(&self.options.recipe).is_some_and(|it| it.walks)
+    }
+
+    /// The time limit of `position` and `observe`.
+    pub(super) fn position_within(&self) -> Duration {
+        QUICK + if self.walks() { walk_within(&self.options) } else { Duration::ZERO }
     }
 
     /// Ends the server if it is primary, and closes the gate.

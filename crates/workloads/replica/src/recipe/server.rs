@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use sitegate_api::postgres::Names;
 use sitegate_backend::Driver;
 use sitegate_backend::config::Config as FenceConfig;
-use sitegate_backend::drivers::replica::{IDENTIFIER, Options, RUNTIME_ROOT, Replica, program, under};
+use sitegate_backend::drivers::replica::{FILES, IDENTIFIER, Options, RUNTIME_ROOT, Replica, program, under};
 use sitegate_fence_client::wire::Name;
 use sitegate_host::durable;
 use sitegate_host::lock::Locked;
@@ -116,6 +116,11 @@ impl Instance {
     }
 }
 
+/// How long a primary's walk may take, so that its standby can still be in sync.
+pub(super) fn walk_within(options: &Options) -> Duration {
+    options.max_lag.unwrap_or_default() / 4
+}
+
 impl Server {
     /// A server whose recipe knows nothing of the other site, which is enough to check and to fence it.
     #[must_use]
@@ -127,6 +132,9 @@ impl Server {
         recipe.set("SITEGATE_REPLICA", &program().display());
         recipe.set("SITEGATE_RUN", &runtime.display());
         recipe.set("SITEGATE_STATE", &durable.display());
+        if options.recipe == FILES {
+            recipe.set(sitegate_files::WALK_WITHIN, &walk_within(options).as_millis());
+        }
         Self { recipe, runtime, directory: directory.to_owned(), options: options.clone(), durable }
     }
 

@@ -9,7 +9,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sitegate_backend::drivers::replica::{BuiltIn, Options};
+use sitegate_backend::drivers::replica::{BuiltIn, FILES, Options, program};
 use sitegate_host::spawn;
 use sitegate_host::text::one_line;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -24,7 +24,7 @@ use crate::error::{Error, Result};
 
 /// The exit code with which a verb asks for the next remedy: `follow` for `rejoin`, and `rejoin` for `copy`.
 /// From `empty`, it means no.
-const CANNOT: i32 = 3;
+pub(super) const CANNOT: u8 = 3;
 /// How much of a stream is passed on at once, in bytes.
 const CHUNK_BYTES: usize = 64 << 10;
 /// Runs the script on standard input, whose own commands then read nothing.
@@ -113,6 +113,12 @@ impl Recipe {
     }
 
     async fn exit(&self, verb: &str, arguments: &[&str]) -> io::Result<Exit> {
+        if self.program == FILES
+            && self.prefix.is_empty()
+            && let Some(answer) = sitegate_files::at_once(verb, arguments, &self.variables)
+        {
+            return Ok((Some(0), answer.to_owned(), String::new()));
+        }
         let is_frequent = BuiltIn::named(&self.program).is_some_and(|it| it.frequent_verbs.contains(&verb));
         if let Some((script, _)) =
             built_in::find(&self.program).filter(|_| is_frequent && arguments.is_empty())
@@ -140,7 +146,12 @@ impl Recipe {
     }
 
     fn command(&self, verb: &str) -> io::Result<Command> {
+        let own = program().to_string_lossy().into_owned();
         let (program, input) = match built_in::find(&self.program) {
+            // Its script would only pass the verb on.
+            Some(_) if self.program == FILES && verb != "up" && !verb.starts_with("test-") => {
+                (vec![&*own, FILES], Stdio::null())
+            }
             Some((script, _)) => {
                 (vec!["/bin/bash", "-c", RUN_INPUT, &self.program], spawn::input(script.as_bytes())?)
             }
@@ -199,8 +210,17 @@ impl Recipe {
     /// Runs a verb, and returns false if it exits with [`CANNOT`].
     pub(super) async fn can(&self, verb: &'static str, within: Duration) -> Result<bool> {
         match self.run(verb, &[], within).await {
-            Err(Error::Verb { code: Some(CANNOT), .. }) => Ok(false),
+            Err(Error::Verb { code: Some(code), .. }) if code == i32::from(CANNOT) => Ok(false),
             ran => ran.map(|_| true),
+        }
+    }
+
+    /// Runs `follow`, and returns whether the standby owes nothing; `None` if it needs `rejoin`. Only after such an answer may
+    /// it be `quiet`.
+    pub(super) async fn follow(&self, is_quiet: bool, within: Duration) -> Result<Option<bool>> {
+        match self.run("follow", if is_quiet { &[sitegate_files::QUIET] } else { &[] }, within).await {
+            Err(Error::Verb { code: Some(code), .. }) if code == i32::from(CANNOT) => Ok(None),
+            ran => ran.map(|output| Some(self.program == FILES && output == sitegate_files::RESTS)),
         }
     }
 

@@ -35,6 +35,9 @@ impl Adoptable for Files {
             if options.settings.get("user").is_some_and(|user| user != "root") {
                 return Err(io::Error::other("only root's ssh is prepared: follow docs/files.md"));
             }
+            if let Some(why) = sitegate_replica::recipe::users_link(directory).filter(|_| !plan.is_gated) {
+                plan.obstacle(why);
+            }
             let contents = contents(directory)?;
             if contents == Contents::Missing {
                 plan.create_directory(directory.to_owned(), PUBLIC_DIRECTORY);

@@ -1,6 +1,6 @@
 //! The state that the passes of the primary and of the standby share.
 
-use sitegate_api::postgres::{Names, ServerRole};
+use sitegate_api::postgres::{InSync, KEPT_ADVICE, Names, ServerRole};
 use tokio::sync::Notify;
 
 use crate::error::Result;
@@ -22,6 +22,12 @@ pub(super) struct Context {
 impl Context {
     pub(super) fn peer_role(&self, view: &View) -> Option<ServerRole> {
         value(&view.ticket, &self.instance.pair.peer, Names::RECIPE.role).map(ServerRole::from)
+    }
+
+    /// Whether the standby's `mark` is `yes`, and the other site has no problem but kept data.
+    pub(super) fn is_calm(&self, view: &View, mark: Option<&InSync>) -> bool {
+        let problem = value(&view.ticket, &self.instance.pair.peer, Names::RECIPE.problem);
+        mark == Some(&InSync::Yes) && problem.is_none_or(|it| it.ends_with(KEPT_ADVICE))
     }
 
     /// Runs `check` and `upkeep`, and returns whether the check has failed.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use sitegate_api::RefusalCode;
 use sitegate_api::postgres::{InSync, Request, ServerRole};
 use sitegate_host::clock::length;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tracing::error;
 
 use super::context::Context;
@@ -13,12 +13,17 @@ use crate::error::{Error, Result};
 use crate::primary::{self, Observation};
 use crate::product::Product;
 use crate::promotion;
+use crate::recipe::awaited;
 use crate::recipe::policy::Lag;
 use crate::recipe::product::millis;
+use crate::recipe::rest::Confirmed;
 use crate::recipe::server::QUICK;
 use crate::recipe::verbs::Role;
 use crate::report::Pass;
 use crate::store::View;
+
+/// Without a quorum, a pass must go on.
+const ANNOUNCE_WITHIN: Duration = Duration::from_secs(1);
 
 pub(super) struct Primary {
     pub(super) token: u64,
@@ -26,11 +31,21 @@ pub(super) struct Primary {
     lag: Lag,
     /// Whether a pass has had the lock. Until then, the start hook may be waiting for the standby.
     has_begun: bool,
+    confirmed: Option<Confirmed>,
+    /// The last position that a quorum has stored for the standby.
+    announced: Option<u64>,
 }
 
 impl Primary {
     pub(super) fn new(token: u64) -> Self {
-        Self { token, steps: primary::Primary::new(token), lag: Lag::new(Instant::now()), has_begun: false }
+        Self {
+            token,
+            steps: primary::Primary::new(token),
+            lag: Lag::new(Instant::now()),
+            has_begun: false,
+            confirmed: None,
+            announced: None,
+        }
     }
 
     /// One pass at the primary; `None` while a hook is at work.
@@ -62,7 +77,7 @@ impl Primary {
         let probed = disks.probe().await;
         let has_observe = recipe.has("observe", QUICK).await?;
         let (position, is_guarded, is_disconnected) = if has_observe {
-            match recipe.observe(QUICK).await {
+            match recipe.observe(server.position_within()).await {
                 Ok((is_guarded, position, is_disconnected)) => {
                     (Ok(position), Ok(is_guarded), is_disconnected)
                 }
@@ -77,7 +92,7 @@ impl Primary {
         let standby = if is_disconnected {
             Err(Error::Blocked("it has disconnected".to_owned()))
         } else {
-            recipe.number("peer", options.standby_timeout).await
+            self.standby_position(context, view, position.as_ref().ok().copied()).await
         };
         // This comes last: a primary that has died or restarted must not disqualify the only site that works.
         let is_well = has_observe && position.is_ok() && standby.is_ok();
@@ -111,8 +126,7 @@ impl Primary {
                 || context.peer_role(view) == Some(ServerRole::Cloning)
         });
         // A holder that runs alone may lose its quorum before the lag limit is reached, and could then not restart.
-        let runs_alone =
-            view.and_then(|view| view.ticket.forecast.as_ref()).is_some_and(|it| it.running_alone);
+        let runs_alone = runs_alone(view);
         let lags = self.lags(context, began, matches!(is_guarded, Ok(Some(true))));
         let seen = Observation {
             position: position.as_ref().ok().copied(),
@@ -133,6 +147,37 @@ impl Primary {
             self.why_not_in_sync(context, standby)
         };
         Ok(Pass { is_busy: is_busy && problem.is_none(), problem, ..Pass::new(ServerRole::Primary) })
+    }
+
+    /// Asks the standby for its position. One of a recipe that walks is told of a new `position`, and left alone at rest.
+    async fn standby_position(
+        &mut self,
+        context: &Context,
+        view: Option<&View>,
+        position: Option<u64>,
+    ) -> Result<u64> {
+        let Context { server, marks, .. } = context;
+        let position = position.filter(|_| server.walks());
+        let is_calm = !runs_alone(view) && view.is_some_and(|it| context.is_calm(it, it.peer.as_ref()));
+        let known = self.confirmed.take().filter(|_| is_calm);
+        if let Some(covering) =
+            known.zip(position).and_then(|(known, own)| known.covering(own, Instant::now()))
+        {
+            self.confirmed = known;
+            return Ok(covering);
+        }
+        let announce = async {
+            if let Some(position) = position.filter(|it| Some(*it) > self.announced)
+                && timeout(ANNOUNCE_WITHIN, awaited::announce(marks, position, false)).await == Ok(true)
+            {
+                self.announced = Some(position);
+            }
+        };
+        let at = Instant::now();
+        let position =
+            tokio::join!(announce, server.recipe.number("peer", server.options.standby_timeout)).1?;
+        self.confirmed = Some(Confirmed { position, at });
+        Ok(position)
     }
 
     /// The part of an observation that follows from the series of positions, of which the last was read after
@@ -162,6 +207,10 @@ impl Primary {
             age.map(|age| format!("{peer}'s standby is at least {} behind", length(rounded_ms(age))));
         self.steps.stall(context.server.terms(), peer).or(behind)
     }
+}
+
+fn runs_alone(view: Option<&View>) -> bool {
+    view.and_then(|view| view.ticket.forecast.as_ref()).is_some_and(|it| it.running_alone)
 }
 
 /// An age rounded down to a power of two of seconds, because each change of a problem's text is a round of

@@ -14,6 +14,7 @@ use crate::product::Product;
 use crate::promotion;
 use crate::recipe::policy::{Observed, Step, history, pause_after};
 use crate::recipe::product::POLL_EVERY;
+use crate::recipe::rest::{Follow, Rest};
 use crate::recipe::server::{Flag, QUICK, SLOW};
 use crate::recipe::verbs::{Recipe, Role};
 use crate::recipe::{awaited, kept};
@@ -32,6 +33,7 @@ pub(super) struct Standby {
     /// When the site was last in sync.
     in_sync_at: Option<Instant>,
     backlog: Backlog,
+    rest: Option<Rest>,
     failed: Option<FailedRepair>,
     /// Whether the server has stopped following a site to which the ticket is handed back.
     is_parted: bool,
@@ -109,7 +111,7 @@ impl Standby {
             is_peer_holder: view.is_some_and(|view| view.ticket.holder.as_ref() == Some(&pair.peer)),
             is_peer_primary: view.and_then(|view| context.peer_role(view)) == Some(ServerRole::Primary),
         };
-        let step = observed.step();
+        let (step, rest) = (observed.step(), self.rest.take());
         let request = view
             .and_then(|view| view.unanswered(&pair.site))
             .filter(|it| Request::of(it) != Request::Restore);
@@ -165,7 +167,7 @@ impl Standby {
             }
             Step::Copy | Step::Rejoin => self.repair(context, step, marked, token).await?,
             Step::Follow => tokio::select! {
-                pass = self.follow(context, &observed) => return pass,
+                pass = self.follow(context, &observed, view, rest) => return pass,
                 () = outdated(context, view), if server.options.max_lag.is_some() => {
                     info!("{} has stopped; starting the copy again to get its last write", pair.peer);
                 }
@@ -180,13 +182,32 @@ impl Standby {
         Ok(Pass::new(ServerRole::Standby).busy())
     }
 
-    async fn follow(&mut self, context: &Context, observed: &Observed) -> Result<Pass> {
-        let server = &context.server;
+    /// `rest` is the state after the last pass, if that was a `follow` which has left nothing owed.
+    async fn follow(
+        &mut self,
+        context: &Context,
+        observed: &Observed,
+        view: Option<&View>,
+        rest: Option<Rest>,
+    ) -> Result<Pass> {
+        let (server, peer, began) = (&context.server, &context.marks.peer, Instant::now());
         let pass = Pass::new(ServerRole::Standby);
-        if !server.recipe.can("follow", SLOW).await? {
+        let calm = view.filter(|it| observed.is_peer_primary && context.is_calm(it, it.own.as_ref()));
+        let news = calm.map(|it| (it.ticket.token, awaited::of(it, peer).map(str::to_owned)));
+        let next = |rest: &Rest| rest.next(news.as_ref(), server.options.max_lag.unwrap_or_default(), began);
+        let is_quiet = match rest.as_ref().map_or(Follow::Ask, next) {
+            Follow::Skip => {
+                self.rest = rest;
+                return Ok(pass);
+            }
+            follow => follow == Follow::Quiet,
+        };
+        let Some(rests) = server.recipe.follow(is_quiet, SLOW).await? else {
             self.rejoined_under = None;
-            return Ok(pass.failing(&format!("it has stopped following {}", context.marks.peer)));
-        }
+            return Ok(pass.failing(&format!("it has stopped following {peer}")));
+        };
+        self.rest =
+            news.filter(|_| rests).map(|news| Rest::new(news, rest.as_ref().filter(|_| is_quiet), began));
         let (applied, pending) = server.recipe.backlog(QUICK).await?.unwrap_or_default();
         // In asynchronous mode, a stopping primary marks this site as out of sync, and waits for it. A primary of 0.3.0
         // changes its role instead.
