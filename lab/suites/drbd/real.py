@@ -89,8 +89,9 @@ class Sites(InstallLab):
         self.on_each(nodes, lambda node: node.sh(f"{install} /srv/lab/drbd-utils*.deb"))
         for _, command in PAGE.commands("pcs resource create"):
             nodes[0].sh(replaced(command, "pcs ", "pcs -f /tmp/cib.xml "))
-        self.on_each(nodes, guests.Guest.virtualise)
-        self.on_each(nodes, guests.Guest.boot)
+        for node in nodes:
+            node.virtualise()
+        self.on_each(nodes, lambda node: node.boot())
         self.on_each(nodes, lambda node: node.sh("drbdadm create-md --force r0 && drbdadm up r0"))
         fill = "drbdadm new-current-uuid --clear-bitmap r0/0 && drbdadm primary r0 && mkfs.ext4 -q /dev/drbd0 && drbdadm secondary r0"
         nodes[0].sh(f"drbdadm wait-connect r0 && {fill}")

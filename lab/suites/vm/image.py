@@ -36,7 +36,9 @@ def kernel() -> Path:
     return next(KERNEL_CACHE.glob("boot/vmlinuz-*"))
 
 
-def initramfs(programs: list[Path], target: Path, modules: tuple[str, ...] = (), trees: Iterable[Path] = (), init: str = "vm_init.sh") -> None:
+def initramfs(
+    programs: list[Path], target: Path, modules: tuple[str, ...] = (), trees: Iterable[Path] = (), init: str = "vm_init.sh"
+) -> None:
     """`modules` are loaded at boot, beside the usual ones. `trees` keep their paths."""
     with tempfile.TemporaryDirectory() as name:
         root = Path(name)
