@@ -151,7 +151,7 @@ impl Watcher {
                     drop(reply.send(behind.map_or(CatchUp::Done, CatchUp::Failed)));
                 }
                 (Some(Question::AfterStop(_done)), Some(_)) if terms.1.is_none() => {
-                    self.check_last_writes().await
+                    self.check_last_writes().await;
                 }
                 _ if Instant::now() < look_at => {}
                 (_, Some(max_lag)) => look_at = self.watch(max_lag).await,

@@ -66,7 +66,10 @@ fn read_part(file: &Path) -> Option<Vec<Entry>> {
 pub(crate) fn read(folder: &Path, listing: &Listing) -> Result<Option<Vec<Entry>>> {
     let mut entries = Vec::new();
     for file in children(folder) {
-        read_part(&file).map_or_else(|| remove(&file), |part| Ok(entries.extend(part)))?;
+        match read_part(&file) {
+            Some(part) => entries.extend(part),
+            None => remove(&file)?,
+        }
     }
     Ok((digest(&entries) == listing.digest).then_some(entries))
 }

@@ -28,11 +28,10 @@ impl Ledger {
     pub(crate) fn read(own: &Path) -> Self {
         let mut pairs = HashMap::new();
         for bytes in (0..PARTS).filter_map(|part| fs::read(own.join(format!("{FOLDER}/{part:02x}"))).ok()) {
-            let numbers =
-                |record: &[u8]| [0, 1, 2].map(|index| u64::from_le_bytes(record.as_chunks().0[index]));
-            pairs.extend(
-                bytes.chunks_exact(RECORD_BYTES).map(numbers).map(|[id, one, other]| (id, [one, other])),
-            );
+            let numbers = |record: &[u8; RECORD_BYTES]| {
+                [0, 1, 2].map(|index| u64::from_le_bytes(record.as_chunks().0[index]))
+            };
+            pairs.extend(bytes.as_chunks().0.iter().map(numbers).map(|[id, one, other]| (id, [one, other])));
         }
         Self { pairs, changed_parts: BTreeSet::new() }
     }

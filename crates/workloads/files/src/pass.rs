@@ -243,7 +243,7 @@ impl Pass<'_> {
         let path = self.site.data.join(entry.relative());
         match self.folder {
             // It stays if it is a mount point, or has got an excluded file.
-            _ if entry.kind == Kind::Folder => Ok(drop(fs::remove_dir(path))),
+            _ if entry.kind == Kind::Folder => fs::remove_dir(path).or(Ok(())),
             _ if entry_at(&self.site.data, entry.relative())?.is_none() => Ok(()),
             Some(folder) => {
                 let moved = move_file(&self.site.data, entry.relative(), &self.site.own.join(folder));

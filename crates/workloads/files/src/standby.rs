@@ -33,7 +33,7 @@ pub(crate) fn follow(site: &Site, is_quiet: bool) -> Result<bool> {
             let own = scope.spawn(|| pass::begin(site));
             (look_at_living(site), own.join().expect("a walk does not panic"))
         });
-        return catch_up(site, theirs?, own?);
+        return catch_up(site, theirs?.as_ref(), own?);
     };
     let own = pass::begin(site)?;
     let work = Work::of(&entries, &own, &Ledger::read(&site.own));
@@ -41,7 +41,7 @@ pub(crate) fn follow(site: &Site, is_quiet: bool) -> Result<bool> {
         return owners::compare(site, &BTreeSet::from_iter(own.iter().map(|it| it.local.owner)));
     }
     let has_lost_data = work.has_lost_data;
-    let repaired = look_at_living(site).and_then(|theirs| catch_up(site, theirs, own));
+    let repaired = look_at_living(site).and_then(|theirs| catch_up(site, theirs.as_ref(), own));
     // The primary then lets the mark run out, for as long as it lives.
     if has_lost_data && repaired.is_err() {
         put(&site.own.join("copied"), &Stamp::none())?;
@@ -67,8 +67,8 @@ fn look_at_living(site: &Site) -> Result<Option<Theirs>> {
     }
 }
 
-fn catch_up(site: &Site, theirs: Option<Theirs>, own: Vec<Entry>) -> Result<bool> {
-    let Some(theirs) = &theirs else { return Ok(false) };
+fn catch_up(site: &Site, theirs: Option<&Theirs>, own: Vec<Entry>) -> Result<bool> {
+    let Some(theirs) = theirs else { return Ok(false) };
     theirs.refuse_if_empty(site)?;
     let pass = |folder| Pass { site, theirs, folder: Some(folder), purpose: Purpose::Follow };
     let passed = if theirs.has_crashed(site) {

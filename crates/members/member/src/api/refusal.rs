@@ -4,7 +4,8 @@ use sitegate_api::replication::force_command;
 use sitegate_api::{Progress, RefusalCode};
 use sitegate_assess::Facts;
 use sitegate_protocol::{
-    Attributes, Command, CommandRefusal, MemberId, OnlyIf, Revocation, TicketName, TicketRefusal,
+    Attributes, Command, CommandRefusal, MemberId, OnlyIf, Prerequisite, Revocation, TicketName,
+    TicketRefusal,
 };
 
 use super::conditions::lack;
@@ -294,15 +295,7 @@ impl RefusedCommand<'_> {
             CommandRefusal::Excluded(_) => {
                 "the ticket's `never` or `only` in formation.toml excludes the site".into()
             }
-            CommandRefusal::Unmet(id, unmet, _) if *unmet == sitegate_config::not_out_of_sync() => format!(
-                "repair the replication; if the holder is lost for good, `{}` accepts the loss",
-                force_command(&ticket.to_string(), &self.names.name(*id))
-            ),
-            CommandRefusal::Unmet(id, unmet, _) => format!(
-                "once the prerequisite is met, set the attribute: `sitegate attr set {ticket} {} VALUE --site {}`",
-                unmet.name,
-                self.names.name(*id)
-            ),
+            CommandRefusal::Unmet(id, unmet, _) => unmet_hint(unmet, &self.names.name(*id), ticket),
             CommandRefusal::NoSuchAttribute => format!("`sitegate attr list {ticket}` lists the attributes"),
             CommandRefusal::StaleToken(_)
                 if matches!(self.command, Command::AttestDead(..) | Command::RevokeWith(..)) =>
@@ -366,6 +359,20 @@ pub(super) const fn unwilling(why: TicketRefusal) -> &'static str {
         TicketRefusal::NotVoting => "the site is not voting",
         TicketRefusal::Unmet => "a prerequisite of the ticket is not met there",
         TicketRefusal::Dependency => "a ticket that it depends on has not started",
+    }
+}
+
+fn unmet_hint(unmet: &Prerequisite, site: &str, ticket: &str) -> String {
+    if *unmet == sitegate_config::not_out_of_sync() {
+        format!(
+            "repair the replication; if the holder is lost for good, `{}` accepts the loss",
+            force_command(ticket, site)
+        )
+    } else {
+        format!(
+            "once the prerequisite is met, set the attribute: `sitegate attr set {ticket} {} VALUE --site {site}`",
+            unmet.name
+        )
     }
 }
 

@@ -90,7 +90,7 @@ impl Judge {
                     (Some(Mark::Yes), Some((asked_at, age)), self.age_max.max(age));
             }
             Some(why) if self.has_written && self.due(max_lag).is_none_or(|due| now >= due) => {
-                self.disqualify(why)
+                self.disqualify(why);
             }
             Some(_) => {}
         }
