@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use sitegate_api::{Problem, Severity};
+use sitegate_api::{Problem, ProblemId, Severity};
 
 use crate::ledger::{Ledger, Level, Page};
 use crate::subject::{Findings, State, Subject};
@@ -213,6 +213,13 @@ impl Incidents {
         let State::Troubled(level, index) = findings.state(subject) else { return None };
         let is_group = |it: &Subject| matches!(it, Subject::Group(_));
         let wait_ms = match level {
+            // A holder whose service has failed is often reset next. That is the same outage.
+            Level::Critical
+                if findings.problems[index].id == ProblemId::HolderUnreachable
+                    && self.has_paged_all_groups(findings) =>
+            {
+                SAME_STORY_MS
+            }
             Level::Critical => CRITICAL_AFTER_MS,
             // A recovery has side effects, such as a member that has restarted.
             Level::Warning
@@ -224,6 +231,15 @@ impl Incidents {
             Level::Warning => WARNING_AFTER_MS,
         };
         (now_ms - self.watched[subject].since[level as usize]? >= wait_ms).then_some((level, index))
+    }
+
+    /// Whether some groups are not healthy, and receivers know all of them to be down.
+    fn has_paged_all_groups(&self, findings: &Findings<'_>) -> bool {
+        let is_group = |it: &&Subject| matches!(it, Subject::Group(_) | Subject::OtherTickets);
+        let is_paged =
+            |group| self.open.iter().any(|it| it.subjects.get(group) == Some(&Some(Level::Critical)));
+        let mut groups = findings.states.keys().filter(is_group).peekable();
+        groups.peek().is_some() && groups.all(is_paged)
     }
 
     /// Announces an incident if one of its subjects is worse than receivers know.

@@ -6,6 +6,7 @@ use crate::subject::State::{Troubled, Unknown, Unsettled};
 
 const DOWN: State = Troubled(Critical, 0);
 const DEGRADED: State = Troubled(Warning, 1);
+const ABSENT: State = Troubled(Critical, 2);
 
 /// The subjects that are not healthy. Names in capitals are members, and the others groups.
 type States<'s> = &'s [(&'s str, State)];
@@ -22,18 +23,19 @@ struct World {
 impl World {
     /// Lets time pass while each member sees its `states`, or is off.
     fn apart(&mut self, seconds: u64, states: [Option<States<'_>>; 2]) -> &mut Self {
-        let problems = [ProblemId::ServiceDown, ProblemId::NoFailoverTarget].map(|id| Problem {
-            severity: id.severity(),
-            id,
-            ticket: None,
-            member: None,
-            started_at: String::new(),
-            text: String::new(),
-            runbook: String::new(),
-            occurrence: String::new(),
-            handover_at: None,
-            caused_by: None,
-        });
+        let problems = [ProblemId::ServiceDown, ProblemId::NoFailoverTarget, ProblemId::HolderUnreachable]
+            .map(|id| Problem {
+                severity: id.severity(),
+                id,
+                ticket: None,
+                member: None,
+                started_at: String::new(),
+                text: String::new(),
+                runbook: String::new(),
+                occurrence: String::new(),
+                handover_at: None,
+                caused_by: None,
+            });
         let subject = |name: &str| match name.to_lowercase() {
             lower if lower == name => Subject::Group(lower),
             lower => Subject::Member(lower),
@@ -79,6 +81,17 @@ fn a_dead_holder_of_two_groups_pages_once_and_joins_that_page_on_its_return() {
         .both(12, &[("PARIS", DEGRADED), ("LYON", DEGRADED)])
         .messages();
     assert_eq!(messages, ["1 page group:db:1:c", "3625 end group:db:1:c"]);
+}
+
+#[test]
+fn a_holder_that_is_lost_in_an_outage_pages_only_for_another_group() {
+    for (other, expected) in [("db", 2), ("web", 4)] {
+        let messages = World::default()
+            .both(15, &[("db", DOWN)])
+            .both(5, &[(other, Unknown), ("db", DOWN), ("PARIS", ABSENT)])
+            .messages();
+        assert_eq!(messages.len(), expected, "{messages:?}");
+    }
 }
 
 #[test]
