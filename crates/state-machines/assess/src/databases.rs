@@ -17,8 +17,8 @@ use crate::symptom::{Folded, Symptom};
 
 /// The most databases in a status. Problems are found in all of them.
 const LISTED_MAX: usize = 100;
-/// How long after its promotion a primary may need to mark the former primary as out of sync, in ms.
-const MARKED_WITHIN_MS: u64 = 2000;
+/// How long after a promotion the former primary's mark may still be written, in ms. It writes one itself when it has rejoined.
+const MARKED_WITHIN_MS: u64 = 10_000;
 
 /// Adds the ticket's database, if it has one, and its agents' problems.
 pub(crate) fn survey(

@@ -147,8 +147,9 @@ impl Context {
                     }
                 }
             };
+            let is_in_sync = cue.marks.iter().all(|it| *it == Some(InSync::Yes));
             let pause = match &report {
-                Some(report) if !report.is_busy => self.server.pause(began.elapsed()),
+                Some(report) if !report.is_busy => self.server.pause(began.elapsed(), is_in_sync),
                 _ => Duration::ZERO,
             };
             report.into_iter().for_each(|report| self.reporter.set(report));

@@ -102,7 +102,7 @@ pub(super) async fn catch_up(instance: &Instance) -> Result<String> {
     while_gaining(APPLY_WITHIN, backlog_ms).await?;
     // A long round has cost the standby its mark, which the agent gives back in its next pass.
     let lacks_mark = async || Ok::<_, Error>((!is_in_sync().await).then_some(1));
-    while_gaining(2 * server.pause(Duration::MAX), lacks_mark).await.map(|()| outcome)
+    while_gaining(2 * server.pause(Duration::MAX, false), lacks_mark).await.map(|()| outcome)
 }
 
 /// Demotes the server, and closes the gate. The server keeps running as the standby.

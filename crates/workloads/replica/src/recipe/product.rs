@@ -117,10 +117,12 @@ impl Product for Server {
 
 impl Server {
     /// The agent's pause after a pass. One that has taken long, such as a copy of many files, is followed by a
-    /// longer pause.
-    pub(super) fn pause(&self, took: Duration) -> Duration {
+    /// longer pause. Walks save work only while the standby `is_in_sync`: it needs two of them to get there.
+    pub(super) fn pause(&self, took: Duration, is_in_sync: bool) -> Duration {
         let share = self.options.max_lag.unwrap_or_default() / PASSES_PER_MAX_LAG;
-        took.saturating_mul(if self.walks() { PAUSE_PER_WALK } else { 1 }).clamp(share, 2 * share).max(PAUSE)
+        took.saturating_mul(if self.walks() && is_in_sync { PAUSE_PER_WALK } else { 1 })
+            .clamp(share, 2 * share)
+            .max(PAUSE)
     }
 
     /// See [`BuiltIn::walks`].
