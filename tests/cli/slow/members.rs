@@ -1,6 +1,7 @@
 //! `sitegate member add`, `remove` and `replace`.
 
 use sitegate_test_support::formation::{Formation, free_address, member};
+use sitegate_test_support::wait::wait_for;
 
 #[test]
 fn a_site_joins_and_another_leaves_while_the_ticket_stays() {
@@ -86,7 +87,12 @@ fn mistakes_are_refused_with_advice() {
     let last = formation.ok("paris", "member remove rome --json");
     let last: serde_json::Value = serde_json::from_str(last.lines().last().unwrap()).unwrap();
     assert_eq!(last["formation"]["voters"], serde_json::json!(["paris", "lyon", "tiebreak"]));
-    formation.ok("paris", "member remove tiebreak");
+    // The members connect again after a change, and until then the holder has too few acks for the next.
+    let removed = wait_for("lyon supports paris again", || {
+        Some(formation.run("paris", "member remove tiebreak"))
+            .filter(|it| !it.err.contains("does not reach a quorum of the new voters"))
+    });
+    assert_eq!(removed.code, Some(0), "{removed:?}");
     formation.fails("paris", "member remove lyon", 1, &["fewer than two voters"]);
 }
 
