@@ -4,14 +4,14 @@ use sitegate_test_support::formation::{Formation, Setup, TICKETS};
 use sitegate_test_support::wait::wait_for;
 
 fn formation() -> Formation {
-    formation_with("")
+    formation_with("", "")
 }
 
-fn formation_with(hooks: &str) -> Formation {
+fn formation_with(followers: &str, hooks: &str) -> Formation {
     // With less time, a busy machine fences too late, and the drill fails in another way.
     let resources = "kill-within = \"1500ms\"\n[resource.db]\nlast-level-may-fail = true\n\
                      fence = [{ driver = \"command\", command = [\"/bin/true\"], within = \"2s\" }]\n";
-    let tickets = TICKETS.replace("acquire-after = \"2s\"", "acquire-after = \"6s\"");
+    let tickets = TICKETS.replace("acquire-after = \"2s\"", "acquire-after = \"6s\"") + followers;
     let formation =
         Formation::start_with(Setup { tickets, resources: resources.to_owned() + hooks, ..Setup::default() });
     formation.wait_until("paris", "all is well", |status| {
@@ -22,7 +22,9 @@ fn formation_with(hooks: &str) -> Formation {
 
 #[test]
 fn a_drill_fails_over_moves_back_and_is_remembered() {
-    let formation = formation();
+    let formation =
+        formation_with("[ticket.web]\nwith = \"db\"\n", "[resource.web]\nfence = []\nunfenced = true\n");
+    formation.ok("paris", "grant web --site paris --wait-started");
     formation.fails("lyon", "drill db --yes", 1, &["fence plan of paris", "nothing was changed"]);
     let unconfirmed = wait_for("a healthy formation", || {
         Some(formation.run("paris", "drill db")).filter(|ended| !ended.err.contains("not healthy"))
@@ -38,10 +40,12 @@ fn a_drill_fails_over_moves_back_and_is_remembered() {
     }
     assert_eq!(formation.db("paris").0, "paris");
     assert_eq!(formation.status("paris")["tickets"][0]["takeovers"], 0);
-    wait_for("the history to have the downtime", || {
-        let history = formation.ok("tiebreak", "history db");
-        history.contains("failed over paris → lyon: a drill at paris; down for").then_some(())
-    });
+    for ticket in ["db", "web"] {
+        wait_for(&format!("the history of {ticket} to have the downtime"), || {
+            let history = formation.ok("tiebreak", &format!("history {ticket}"));
+            history.contains("failed over paris → lyon: a drill at paris; down for").then_some(())
+        });
+    }
     assert!(formation.ok("lyon", "explain db").contains("db drill FAILED: "));
     assert!(formation.metrics("paris").contains("sitegate_drills_failed_total 1"));
     assert!(formation.ok("lyon", "tune db").contains("Fences after a lost lease: 1."));
@@ -66,7 +70,7 @@ fn a_plan_that_stops_nothing_fails_the_drill_and_no_other_site_starts() {
     let hook = |script| format!("{{ command = [\"/bin/sh\", \"-c\", \"{script}\"], within = \"2s\" }}");
     let start = hook("touch {host}/up");
     let status = hook("test -e {host}/up || exit 3");
-    let formation = formation_with(&format!("start = {start}\nstatus = {status}\n"));
+    let formation = formation_with("", &format!("start = {start}\nstatus = {status}\n"));
     let drilled = wait_for("a drill that fences", || {
         Some(formation.run("paris", "drill db --yes")).filter(|ended| ended.out.contains("lost the lease"))
     });

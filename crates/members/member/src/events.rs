@@ -15,6 +15,7 @@ mod account;
 mod alarms;
 mod consequences;
 mod downtime;
+mod failovers;
 mod fold;
 mod holders;
 mod incident;
@@ -29,6 +30,7 @@ mod transfer;
 
 pub use account::Account;
 pub(crate) use alarms::{alarm, inherit, page_id};
+pub(crate) use failovers::Failovers;
 pub(crate) use fold::{example, fold, retell};
 pub(crate) use holders::{Change, Holders};
 pub use log::EVENTS_MAX;

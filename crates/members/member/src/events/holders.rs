@@ -54,6 +54,11 @@ impl Holders {
         self.position != snapshot.position
     }
 
+    /// The last lease of `ticket`.
+    pub(crate) fn lease_of(&self, ticket: &TicketName) -> Token {
+        self.known.get(ticket).map_or_default(|it| it.token)
+    }
+
     /// Whether a later call of [`due`](Self::due) may return something.
     pub(crate) fn is_waiting(&self) -> bool {
         !self.released.is_empty()

@@ -208,7 +208,9 @@ fn of_tenure(note: &Note) -> Option<String> {
         Note::FenceFailing(ticket, token) => format!(
             "FENCING FAILS: {ticket} (token {token}) may still run here; the fence daemon keeps retrying"
         ),
-        Note::DrillBegan(ticket, token) => format!("drill: no longer renewing {ticket} (token {token})"),
+        Note::DrillBegan(ticket, token) => {
+            format!("drill: letting the lease of {ticket} end (token {token})")
+        }
         Note::DrillCancelled(ticket, token) => format!("cancelled the drill of {ticket} (token {token})"),
         Note::Released(ticket, token) => format!("released {ticket} (token {token})"),
         Note::StartFailed(ticket, token) => format!("the start hook of {ticket} (token {token}) failed"),

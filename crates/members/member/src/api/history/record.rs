@@ -16,7 +16,7 @@ use super::paging::follow_incidents;
 use super::story::tell;
 use crate::api::state::Api;
 use crate::event_loop::now;
-use crate::events::{Change, Holders, Log, Saved, example, fold, inherit, problems, retell};
+use crate::events::{Change, Failovers, Holders, Log, Saved, example, fold, inherit, problems, retell};
 use crate::journal::Moment;
 use crate::notify;
 use crate::problems::ASSESS_EVERY;
@@ -103,6 +103,7 @@ async fn follow_holders(api: &Arc<Api>, mut holders: Holders) {
         |token| MemberId::new(Ballot::of(token).member()).map(|id| names.name(id)).unwrap_or_default();
     let mut handle = api.handle.clone();
     let mut gathered = Vec::new();
+    let mut failovers = Failovers::default();
     let mut first_at = Instant::now();
     let mut last_at = Instant::now();
     loop {
@@ -130,7 +131,11 @@ async fn follow_holders(api: &Arc<Api>, mut holders: Holders) {
         if !gathered.is_empty() && (last_at.elapsed() >= quiet || first_at.elapsed() >= GATHER_MAX) {
             let outage = api.shared.events.outage.borrow().clone();
             let mut events = explained(api, std::mem::take(&mut gathered)).await;
-            events.iter_mut().for_each(|event| event.part_of.clone_from(&outage));
+            let dependencies = &api.shared.settings.get().dependencies;
+            for event in &mut events {
+                event.part_of.clone_from(&outage);
+                failovers.tie(event, dependencies, |ticket| holders.lease_of(ticket));
+            }
             api.shared.events.publish(events);
         }
         if pause >= Duration::from_millis(1) {

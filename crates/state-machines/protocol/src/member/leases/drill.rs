@@ -1,6 +1,8 @@
 //! A rehearsed failover: the holder stops renewing one ticket, and withholds its release
 //! (docs/dev/protocol.md, "Drills").
 
+use alloc::sync::Arc;
+
 use sitegate_mutant::planted;
 use sitegate_types::{Now, Span};
 
@@ -40,7 +42,7 @@ pub(crate) fn set(
         tenure.is_forgone = true;
         local.poll = None;
         deadlines::leave_cohort(cx, ticket, tenure);
-        cx.note(Note::DrillBegan(ticket.clone(), token));
+        note_group(cx, ticket, token, Note::DrillBegan);
     }
 }
 
@@ -88,5 +90,18 @@ fn cancel(cx: &mut Context, ticket: &TicketName, local: &mut Local) {
     if let Some(tenure) = local.state.tenure_mut() {
         tenure.interrupt();
     }
-    cx.note(Note::DrillCancelled(ticket.clone(), token));
+    note_group(cx, ticket, token, Note::DrillCancelled);
+}
+
+/// Notes a step of the drill for its ticket, and for the followers whose leases end with that ticket's.
+fn note_group(cx: &mut Context, ticket: &TicketName, token: Token, note: fn(TicketName, Token) -> Note) {
+    cx.note(note(ticket.clone(), token));
+    let settings = Arc::clone(&cx.settings);
+    for follower in settings.dependencies.with_followers(ticket).skip(1) {
+        if let Some(token) =
+            cx.ownership(follower).held().filter(|it| it.site == settings.me).map(|it| it.token)
+        {
+            cx.note(note(follower.clone(), token));
+        }
+    }
 }
