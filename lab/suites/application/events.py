@@ -19,8 +19,10 @@ from lab.suites.application.judge import Figures
 from lab.suites.application.wiki import GIVES_UP_S, PAGED_AFTER_S, UPLOADS, Wiki
 
 ROUTINE, MONITORING = Page(ROOT / "docs/routine.md"), Page(ROOT / "docs/monitoring.md")
-# What `create` promises for a lost site, and its `failover-after` for a unit.
+# What `create` promises for a lost site.
 FAILOVER_S = 17
+# For how long a critical follower may be down before its group moves.
+FAILOVER_AFTER_S = 30
 # For the services to start and the load balancer to notice.
 START_S = 15
 # A real host's firmware and kernel take at least so long.
@@ -258,7 +260,7 @@ def break_web_server(wiki: Wiki, holder: Host, _: Host) -> None:
 
 def break_both_web_servers(wiki: Wiki, holder: Host, standby: Host) -> None:
     with broken_web_servers(wiki, holder, standby):
-        within_s = FAILOVER_S + START_S
+        within_s = FAILOVER_AFTER_S + START_S
         until("the group has moved", lambda: wiki.lab.tiebreak.ticket("db")["holder"] == standby.name, within_s)
         token = wiki.lab.tiebreak.ticket("db")["token"]
         # As long as the first move was given.
@@ -400,7 +402,7 @@ EVENTS = {
     "isolated-holder": Event(isolate_holder, CRASH),
     "drill": Event(drill, CRASH),
     "backend-killed": Event(lambda wiki, at, _: wiki.shell(at, wiki.database.kill_backend), UNPLANNED._replace(longest_wait_s=START_S)),
-    "web-server-broken": Event(break_web_server, UNPLANNED),
+    "web-server-broken": Event(break_web_server, UNPLANNED._replace(longest_wait_s=FAILOVER_AFTER_S + START_S)),
     "both-web-servers-broken": Event(break_both_web_servers, UNPLANNED._replace(longest_wait_s=math.inf, messages=math.inf)),
     # A reload empties PHP's cache. The next requests may then take so long that they count as an outage, although the wiki runs.
     "deploy": Event(deploy, PLANNED._replace(health_wrong_s=2)),
