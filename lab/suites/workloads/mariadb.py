@@ -36,9 +36,9 @@ CROWD = f"""for _ in $(seq {CONNECTIONS_MAX + 1}); do
     while :; do mariadb --no-defaults --host=127.0.0.1 --user=client --password=client -e 'DO SLEEP(600)'; sleep 0.1; done 2>/dev/null &
 done; wait"""
 COUNT_CROWD = "mariadb -Ne \"SELECT count(*) FROM information_schema.processlist WHERE state = 'User sleep'\" || true"
-# A pass may hold the connection for a moment. The 20 s cover the replacement of the agent's shell.
+# A pass may hold the connection for a moment. The 65 s cover the replacement of the agent's shell.
 LOG_IN_OFTEN = """log_in() { for _ in $(seq 10); do mariadb -e 'DO 0' 2>/dev/null && return; sleep 0.1; done; echo refused; }
-for _ in $(seq 20); do log_in; sleep 1; done"""
+for _ in $(seq 65); do log_in; sleep 1; done"""
 COUNT_ABORTED = "journalctl --unit=mariadb | grep -c \"Aborted connection.*user: 'sitegate\" || true"
 RAISE_LIMIT = "mariadb -e 'SET GLOBAL max_connections = DEFAULT'"
 EXPIRE_S, ACQUIRE_AFTER_S = 4, 5
@@ -228,7 +228,7 @@ def connections(lab: MariadbLab) -> dict[str, Any]:
     standby.run("mariadb", "-e", "SET GLOBAL userstat = ON")
     aborted = standby.sh(COUNT_ABORTED)
     until("the primary's agent connects for each pass", lambda: int(standby.sh(connects) or 0) >= 8, 14)
-    until("both agents have replaced their shells", lambda: int(standby.sh(connects)) >= 20, PATIENCE_S)
+    until("both agents have replaced their shells", lambda: int(standby.sh(connects)) >= 65, 2 * PATIENCE_S)
     expect(standby.sh(COUNT_ABORTED) == aborted, "the agents' clients log out, so that the server logs no warning")
     lab.is_paused = False
     return {}

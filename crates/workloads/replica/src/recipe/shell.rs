@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::process::{Exit, Group, in_memory, tail};
 
 /// How long a shell is used. Its clients end with it, and their successors read the option files again.
-const LIFE: Duration = Duration::from_secs(15);
+const LIFE: Duration = Duration::from_secs(60);
 /// Reads a script of `$3` bytes, and then runs it for each verb that follows, with the output in the files `$1` and
 /// `$2`. When the agent ends, the shell kills all processes that the verbs have left behind.
 pub(super) const SERVE: &str = r#"eval "sitegate_verb() { $(head -c "$3")
