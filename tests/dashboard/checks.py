@@ -40,6 +40,7 @@ def run(programs: Path, pictures: Path | None) -> None:
         steps = [
             healthy,
             replicated_row,
+            unknown_loss,
             pages_and_search,
             pause_and_standby,
             warning_comes_first,
@@ -131,6 +132,17 @@ def replicated_row(scene: Stage) -> None:
     for site in ("paris", "lyon"):
         scene.crowd.wish("attr", "delete", "db", "pg-role", "--site", site)
     expect(row(scene.page, "db").locator(".condition")).not_to_contain_text("primary")
+
+
+def unknown_loss(scene: Stage) -> None:
+    """Web has replicated data, and no `max-lag`."""
+    file = scene.crowd.directory / "paris/member.toml"
+    plain = file.read_text()
+    for text, expected in ((plain + '[ticket.web]\nin-sync = { command = ["/bin/true"] }\n', "; the data loss is unknown"), (plain, r"\d s")):
+        file.write_text(text)
+        scene.crowd.run("sitegate", "reload", "--socket", scene.crowd.socket("paris"))
+        expect(row(scene.page, "web").get_by_text(re.compile(f"^lyon would take over within .*{expected}$"))).to_be_visible()
+        expect(verdict(scene.page)).to_have_text("Healthy")
 
 
 def pages_and_search(scene: Stage) -> None:

@@ -70,6 +70,8 @@ class Sites(InstallLab):
 
     def set_up(self) -> None:
         shutil.copy(GUEST / "counter.py", self.shared)
+        (self.shared / "crm_master").write_text('#!/bin/sh\necho "$*" >/run/score\n')
+        (self.shared / "crm_master").chmod(0o755)
         output("apt-get", "download", "-qq", "-o", "APT::Sandbox::User=root", "drbd-utils", cwd=self.shared)
         guests.initramfs(self.disks / "initramfs")
         resource = PAGE.block("text", "resource r0")
@@ -128,6 +130,14 @@ class Sites(InstallLab):
             with open(self.options.directory / "drbd.log", "a") as log:
                 log.write(f"# {site}\n{events}\n")
 
+    def expect_promotable(self, site: str, state: str) -> None:
+        """Runs the agent's monitor, with a `crm_master` that only prints the promotion score."""
+        variables = "OCF_ROOT=/usr/lib/ocf OCF_RESKEY_drbd_resource=r0 OCF_RESKEY_CRM_meta_interval=10000 HA_SBIN_DIR=/srv/lab"
+        meta = " ".join(f"OCF_RESKEY_CRM_meta_{it}" for it in ("clone_max=1", "clone_node_max=1", "master_max=1", "master_node_max=1"))
+        said = self.guests[site].sh(f"{variables} {meta} /usr/lib/ocf/resource.d/linbit/drbd monitor 2>&1; echo exit $?; cat /run/score")
+        self.say(f"  the agent of a secondary {state}: {' '.join(said.split())}")
+        expect("exit 0" in said and int(said.split()[-1]) > 0, "the agent succeeds, and lets Pacemaker promote")
+
     def promote(self, site: str) -> None:
         self.guests[site].sh("drbdadm primary r0 && mount /dev/drbd0 /srv/data && systemctl start counter")
         self.expect_counting(site)
@@ -145,12 +155,17 @@ class Sites(InstallLab):
 def broken_link(lab: Sites) -> None:
     lab.promote("paris")
     lab.expect_drbd("paris", *CURRENT)
+    lab.expect_promotable("lyon", "that is current")
     lab.network.drop("drbd", CUT)
     lab.expect_drbd("paris", "connection:Connecting", "peer-disk:DUnknown")
     lab.expect_drbd("lyon", "connection:Connecting", " disk:UpToDate")
+    lab.expect_promotable("lyon", "that is cut off")
+    lab.guests["lyon"].sh("drbdadm disk-options --c-plan-ahead=0 --resync-rate=50k r0")
     lab.guests["paris"].sh("dd if=/dev/urandom of=/srv/data/upload bs=1M count=8 conv=fsync")
     lab.network.heal("drbd")
     lab.expect_drbd("paris", "replication:SyncSource", "peer-disk:Inconsistent")
+    lab.expect_promotable("lyon", "in a resync")
+    lab.guests["lyon"].sh("drbdadm adjust r0")
     lab.expect_drbd("paris", *CURRENT)
 
 
@@ -167,6 +182,7 @@ def power_cut(lab: Sites) -> None:
     move(lab, "lyon", "paris")
     lab.guests["paris"].end()
     lab.expect_drbd("lyon", "connection:Connecting", " disk:UpToDate")
+    lab.expect_promotable("lyon", "after the primary's power cut")
     lab.promote("lyon")
     lost = lab.last_start()[1]
     lab.say(f"  lyon lacks {len(lost)} acknowledged writes")
