@@ -1,4 +1,4 @@
-"""The commands of docs/pacemaker.md and docs/install.md, word for word."""
+"""The commands of docs/pacemaker-by-hand.md and docs/install.md, word for word."""
 
 from lab.suite import SHELL_NEEDS, STACK, Suite
 from lab.suites.manual import main

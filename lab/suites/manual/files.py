@@ -1,4 +1,4 @@
-"""The configuration files that docs/install.md and docs/pacemaker.md make an operator write."""
+"""The configuration files that docs/install.md and docs/pacemaker-by-hand.md make an operator write."""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -8,7 +8,7 @@ from lab.rig.bare_hosts import INSTALL
 from lab.rig.page import Page
 from lab.rig.text import replaced, substituted
 
-PACEMAKER = Page(ROOT / "docs/pacemaker.md")
+PACEMAKER = Page(ROOT / "docs/pacemaker-by-hand.md")
 
 
 def files_of(member: str, sites: Mapping[str, Sequence[str]]) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""`--suite manual`: does what docs/pacemaker.md and docs/install.md say, word for word, on machines with a real systemd, and sees what comes of it.
+"""`--suite manual`: does what docs/pacemaker-by-hand.md and docs/install.md say, word for word, on machines with a real systemd, and sees what comes of it.
 
 Two clusters of two nodes that `pcs` has made, with stonith; paris then follows the lines for `pcs`, and lyon those for `crm`. Commands go over ssh, those of the
 page's `$` from a machine beside the others. What the ticket gates writes to the shared file, from which overlaps are judged.
@@ -22,7 +22,7 @@ from lab.rig.page import Page
 from lab.rig.text import replaced
 from lab.suites.manual.files import files_of
 
-GUIDE = "docs/pacemaker.md"
+GUIDE = "docs/pacemaker-by-hand.md"
 TICKET, RESOURCE = "db", "mydb"
 SITES = {"paris": ("paris1", "paris2"), "lyon": ("lyon1", "lyon2")}
 ARBITRATOR, DESK = "tiebreak", "desk"
@@ -181,7 +181,7 @@ class ManualLab:
         self.follow(page, "sitegate-arbitrator init", ARBITRATOR)
         self.follow(page, "pcs constraint location mydb rule", "paris1")
         self.follow(page, "crm configure location mydb-ready", "lyon1")
-        self.say("docs/pacemaker.md is followed up to the grant")
+        self.say("docs/pacemaker-by-hand.md is followed up to the grant")
 
     def keep_logs(self):
         for node in filter(lambda node: node.init, self.nodes.values()):
