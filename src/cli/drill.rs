@@ -1,17 +1,19 @@
 //! `sitegate drill`: a real failover on purpose, timed.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
 use serde::{Deserialize, Serialize};
+use sitegate_api::recovery::{DrillOutcome, DrillRecord, WayBack};
 use sitegate_api::{
-    Client, Command, CommandRequest, DrillRequest, DrillStep, Forecast, HistoryQuery, LocalState, Overall,
+    Client, Command, CommandRequest, DrillRequest, DrillStep, HistoryQuery, LocalState, Overall, ProblemId,
     StartsQuery, Status, StatusQuery, Takeover, TicketStatus,
 };
-use sitegate_config::{Address, FORMATION_FILE, Formation, parse_ticket};
+use sitegate_config::{Address, FORMATION_FILE, Formation, Terms, parse_ticket};
 use sitegate_fence_client::status::{Found, TestedResource};
-use sitegate_host::clock::length;
+use sitegate_host::clock::{length, unix_ms};
 use sitegate_host::diagnostic::{Period, Source};
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
@@ -27,12 +29,13 @@ use sitegate_setup::ssh::Reached;
 use sitegate_terminal::ask::{Questions, is_interactive};
 use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
-use sitegate_terminal::output::print;
+use sitegate_terminal::output::{print, print_json_line};
 use sitegate_terminal::progress::Waiting;
 use sitegate_terminal::timeout::parse_timeout;
 
-/// The polling interval, which limits the precision of the measured times.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+mod result;
+
+use result::{LOOK_EVERY, Times};
 
 /// `sitegate drill`.
 #[derive(Debug, Args)]
@@ -49,6 +52,9 @@ pub(crate) struct DrillArgs {
     /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
+    /// Print only the drill's record, as JSON
+    #[arg(long)]
+    json: bool,
     /// How long to wait for the service's start, and for the move back
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_timeout)]
     timeout: Period,
@@ -70,17 +76,9 @@ struct Drill<'a> {
     successor: String,
     /// How long the holder keeps running without a renewal.
     expire_ms: u64,
-    /// The forecast of the failover, until the successor has the ticket.
-    bound_ms: u64,
-}
-
-/// The times of a drill's events, in ms since the holder stopped renewing.
-#[derive(Debug, Default)]
-struct Times {
-    stopped: Option<u64>,
-    fenced: Option<u64>,
-    acquired: Option<(u64, String)>,
-    recovered: Option<u64>,
+    /// The forecast of the failover, until the successor has the ticket. `None` if a failover needs a person: the drill is
+    /// then an orderly switchover.
+    bound_ms: Option<u64>,
 }
 
 /// The arguments of a drill that a workstation has confirmed, and runs at the holder.
@@ -90,6 +88,10 @@ pub(super) struct Confirmed {
     within: Option<String>,
     stay: bool,
     timeout: String,
+    #[serde(default)]
+    json: bool,
+    /// The drill's first record, if the workstation has made it.
+    begun: Option<DrillRecord>,
 }
 
 /// # Errors
@@ -106,19 +108,24 @@ pub(super) async fn run(args: &DrillArgs) -> Result<(), Failure> {
             all.filter(|it| it.name == args.ticket).for_each(|it| warn_of(&it));
         }
         drill.confirm()?;
+        let begun = drill.begin().await?;
         let confirmed = Confirmed {
             ticket: args.ticket.to_string(),
             within: args.within.map(|within| within.to_string()),
             stay: args.stay,
             timeout: args.timeout.to_string(),
+            json: args.json,
+            begun: Some(begun.clone()),
         };
-        let line = serde_json::to_string(&confirmed).expect("it has only strings") + "\n";
-        return hosts[0]
-            .stream("on-host drill", line.as_bytes())
-            .map_err(|failure| Failure::new(failure.exit, failure.text()));
+        let line = serde_json::to_string(&confirmed).expect("it has nothing that JSON cannot hold") + "\n";
+        let Err(failure) = hosts[0].stream("on-host drill", line.as_bytes()) else { return Ok(()) };
+        // If the holder has recorded a result, that counts.
+        drill.keep(cancelled(begun, &failure)).await;
+        return Err(Failure::new(failure.exit, failure.text()));
     }
     drill.confirm()?;
-    carry_out(&drill, async { drop(tokio::signal::ctrl_c().await) }).await
+    let begun = drill.begin().await?;
+    carry_out(&drill, begun, async { drop(tokio::signal::ctrl_c().await) }).await
 }
 
 /// The holder's part in a drill from a workstation. It is cancelled when `cancel` completes.
@@ -131,41 +138,62 @@ pub(super) async fn run_confirmed(
         within: confirmed.within.map(|within| within.parse()).transpose()?,
         stay: confirmed.stay,
         yes: true,
+        json: confirmed.json,
         timeout: confirmed.timeout.parse()?,
         fenced_socket: None,
         place: PlaceArgs::default(),
     };
-    carry_out(&Drill::prepare(&args).await?, cancel).await
+    let drill = Drill::prepare(&args).await?;
+    let begun = match confirmed.begun {
+        Some(begun) => DrillRecord { token: drill.token, ..begun },
+        None => drill.begin().await?,
+    };
+    carry_out(&drill, begun, cancel).await
 }
 
-async fn carry_out(drill: &Drill<'_>, cancel: impl Future<Output = ()>) -> Result<(), Failure> {
+async fn carry_out(
+    drill: &Drill<'_>,
+    begun: DrillRecord,
+    cancel: impl Future<Output = ()>,
+) -> Result<(), Failure> {
     let args = drill.args;
     let mut times = Times::default();
     let watched = tokio::select! {
-        watched = drill.watch(&mut times) => watched?,
-        () = cancel => {
-            drill.tell(DrillStep::Cancel).await?;
-            return Err(Failure::new(Exit::Interrupted, "the drill is cancelled").hint("`sitegate status` shows where the ticket runs"));
+        watched = drill.watch(&mut times) => watched,
+        () = cancel => drill.tell(DrillStep::Cancel).await.and_then(|_| {
+            Err(Failure::new(Exit::Interrupted, "the drill is cancelled").hint("`sitegate status` shows where the ticket runs"))
+        }),
+    };
+    let faults = match watched {
+        Ok(fault) => drill.failed_fence().await.map(|fence| Vec::from_iter(fence.into_iter().chain(fault))),
+        Err(failure) => Err(failure),
+    };
+    let record = match faults {
+        Ok(faults) => drill.keep(times.judge(begun, faults, drill.bound_ms, args.within)).await,
+        Err(failure) => {
+            drill.end(cancelled(begun, &failure)).await?;
+            return Err(failure);
         }
     };
-    let faults: Vec<String> = drill.failed_fence().await?.into_iter().chain(watched).collect();
-    let fault = (!faults.is_empty())
-        .then(|| faults.join("; "))
-        .or_else(|| times.lateness(drill.bound_ms, args.within));
-    let text = times.result(fault.as_deref());
-    drill
-        .tell(DrillStep::Report {
-            passed: fault.is_none(),
-            recovered_ms: times.recovered,
-            text: text.clone(),
-        })
-        .await?;
-    print(&format!("{}\n", one_line(&text)))?;
-    if let Some((_, site)) = &times.acquired {
+    drill.say(&one_line(&record.text))?;
+    let (way_back, moved) = match &times.acquired {
+        None => (WayBack::NeverLeft, Ok(())),
         // Either move also takes the failover off the count for `takeover-limit`.
-        drill.move_to(if args.stay && times.recovered.is_some() { site } else { &drill.holder }).await?;
-    }
-    fault.map_or(Ok(()), |_| Err(Failure::new(Exit::Failed, "the drill has failed")))
+        Some((_, site)) if args.stay && times.recovered.is_some() => {
+            (WayBack::Stayed, drill.move_to(site).await)
+        }
+        Some(_) => (WayBack::Returned, drill.move_to(&drill.holder).await),
+    };
+    let has_passed = record.outcome == DrillOutcome::Passed;
+    drill
+        .end(DrillRecord { way_back: Some(if moved.is_ok() { way_back } else { WayBack::Failed }), ..record })
+        .await?;
+    moved?;
+    has_passed.then_some(()).ok_or_else(|| Failure::new(Exit::Failed, "the drill has failed"))
+}
+
+fn cancelled(begun: DrillRecord, why: &Failure) -> DrillRecord {
+    DrillRecord { outcome: DrillOutcome::Cancelled, text: format!("CANCELLED: {}", why.text()), ..begun }
 }
 
 /// Prints the warnings of a plan's test, such as that the fence has a node shot.
@@ -195,9 +223,9 @@ fn runs_on_ms(lease_ms: u64, configured_ms: Option<u64>, remaining_ms: Option<u6
     configured_ms.map_or(lease_ms, |ms| ms.max(remaining_ms.unwrap_or(0)).min(lease_ms))
 }
 
-async fn configured_expire_ms(client: &Client, ticket: &TicketName) -> Option<u64> {
+async fn configured_terms(client: &Client, ticket: &TicketName) -> Option<Arc<Terms>> {
     let file = Source::new(FORMATION_FILE, client.config(None).await.ok()?.text);
-    Formation::parse_candidate(&file).ok()?.tickets.get(ticket)?.expire.as_millis().try_into().ok()
+    Formation::parse_candidate(&file).ok()?.tickets.remove(ticket)
 }
 
 impl<'a> Drill<'a> {
@@ -208,8 +236,8 @@ impl<'a> Drill<'a> {
         let client = client_of(place);
         let (status, ticket) = status_of(&client, name).await?;
         let explain = format!("see `sitegate explain {name}`");
-        let (Some(holder), Some(forecast)) = (ticket.holder, ticket.forecast) else {
-            return Err(refusal(format!("no site holds {name} under a lease"), &explain));
+        let Some(holder) = ticket.holder else {
+            return Err(refusal(format!("no site holds {name}"), &explain));
         };
         let listed =
             status.members.iter().filter(|member| member.name == holder).flat_map(|member| &member.addresses);
@@ -226,16 +254,25 @@ impl<'a> Drill<'a> {
             return Err(refusal(format!("{name} fails over only with {leader}"), "drill that ticket"));
         }
         let problems = Overall::of(&status).problems;
-        if let Some(problem) = problems.iter().find(|it| it.id != sitegate_api::ProblemId::SitesDiffer) {
+        if let Some(problem) =
+            problems.iter().find(|it| !matches!(it.id, ProblemId::SitesDiffer | ProblemId::ObjectiveAtRisk))
+        {
             return Err(refusal(
                 format!("the formation is not healthy: {}", problem.text),
                 "see `sitegate status`",
             ));
         }
-        let (Takeover::Timed, Forecast { successor: Some(successor), within_ms: Some(bound_ms), .. }) =
-            (ticket.takeover, forecast)
-        else {
-            return Err(refusal(format!("no site would take over {name} by itself"), &explain));
+        let terms = configured_terms(&client, name).await;
+        let takeover = match (ticket.takeover, terms.as_deref()) {
+            (Takeover::Timed, _) => ticket.forecast.and_then(|it| Some((it.successor?, Some(it.within_ms?)))),
+            (_, Some(Terms { order, never, .. })) => order
+                .iter()
+                .find(|it| it.as_str() != holder && !never.contains(it))
+                .map(|it| (it.to_string(), None)),
+            (_, None) => None,
+        };
+        let Some((successor, bound_ms)) = takeover else {
+            return Err(refusal(format!("no site would take over {name}"), &explain));
         };
         if remote.is_none() {
             let socket = args.fenced_socket.clone().unwrap_or_else(fence_socket);
@@ -247,7 +284,11 @@ impl<'a> Drill<'a> {
         // The deadline may come closer while a question waits for its answer.
         let remaining_ms =
             ticket.local.and_then(|it| it.remaining_ms).filter(|_| args.yes && remote.is_none());
-        let expire_ms = runs_on_ms(ticket.expire_ms, configured_expire_ms(&client, name).await, remaining_ms);
+        let expire_ms = runs_on_ms(
+            ticket.expire_ms,
+            terms.and_then(|it| it.expire.as_millis().try_into().ok()),
+            remaining_ms,
+        );
         let drill =
             Self { args, client, holder, remote, token: ticket.token, successor, expire_ms, bound_ms };
         drill.try_move(&drill.successor).await?;
@@ -260,11 +301,17 @@ impl<'a> Drill<'a> {
 
     fn confirm(&self) -> Result<(), Failure> {
         let Self { args: DrillArgs { ticket, yes, .. }, holder, successor, .. } = self;
-        let statement = format!(
-            "This stops {ticket} for up to {}, plus its start at {successor}.\n\
-             {holder} fences it as in a real failover: data that {successor} lacks then may be lost.",
-            length(self.bound_ms.saturating_sub(self.expire_ms))
-        );
+        let statement = match self.bound_ms {
+            Some(bound_ms) => format!(
+                "This stops {ticket} for up to {}, plus its start at {successor}.\n\
+                 {holder} fences it as in a real failover: data that {successor} lacks then may be lost.",
+                length(bound_ms.saturating_sub(self.expire_ms))
+            ),
+            None => format!(
+                "A failover of {ticket} needs a person, so this drill is an orderly switchover.\n\
+                 {holder} stops and fences it, and {successor} starts it."
+            ),
+        };
         if *yes {
             errln!("{statement}");
             return Ok(());
@@ -285,22 +332,90 @@ impl<'a> Drill<'a> {
         Ok(self.client.drill(&request).await.map_err(too_old)?.drill)
     }
 
+    /// Makes the first record. The member adds the person, the objectives, and the loss that it expects.
+    async fn begin(&self) -> Result<DrillRecord, Failure> {
+        let record = DrillRecord {
+            began_ms: unix_ms(),
+            from: self.holder.clone(),
+            is_switchover: self.bound_ms.is_none(),
+            ticket: self.args.ticket.to_string(),
+            to: self.successor.clone(),
+            token: self.token,
+            ..DrillRecord::default()
+        };
+        self.client.record_drill(&record).await.map_err(too_old)
+    }
+
+    /// A record that fails must not keep the ticket from its way back.
+    async fn keep(&self, record: DrillRecord) -> DrillRecord {
+        if let Err(error) = self.client.record_drill(&record).await {
+            errln!("warning: cannot record the drill: {}", Failure::from(error).text());
+        }
+        record
+    }
+
+    async fn end(&self, record: DrillRecord) -> Result<(), Failure> {
+        let record = self.keep(record).await;
+        if self.args.json { print_json_line(&record) } else { Ok(()) }
+    }
+
+    fn say(&self, line: &str) -> Result<(), Failure> {
+        if self.args.json { Ok(()) } else { print(&format!("{line}\n")) }
+    }
+
+    /// Prints a step, and returns its time in ms.
+    fn mark(&self, began: Instant, what: &str) -> Result<u64, Failure> {
+        let elapsed = began.elapsed();
+        self.say(&format!("{:5.1}s  {what}", elapsed.as_secs_f64()))?;
+        Ok(u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX))
+    }
+
     /// Starts the drill, and follows it to its end. Returns its failure, if any.
     async fn watch(&self, times: &mut Times) -> Result<Option<String>, Failure> {
-        let name = &self.args.ticket;
-        let holder = &self.holder;
-        let began = Instant::now();
-        let mark = |what: String| {
-            let elapsed = began.elapsed();
-            print(&format!("{:5.1}s  {what}\n", elapsed.as_secs_f64()))
-                .map(|()| u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX))
+        let (name, began) = (&self.args.ticket, Instant::now());
+        let handed_over = match self.bound_ms {
+            Some(bound_ms) => self.lose_lease(began, bound_ms, times).await?,
+            None => self.switch_over(began).await?,
         };
+        let site = match handed_over {
+            Ok(site) => site,
+            Err(fault) => return Ok(Some(fault)),
+        };
+        times.acquired = Some((self.mark(began, &format!("{site} acquired {name}"))?, site.clone()));
+        if let Err(failure) = self.await_start(&site).await {
+            return Ok(Some(failure.text().to_owned()));
+        }
+        times.recovered = Some(self.mark(began, &format!("{name} runs at {site}"))?);
+        Ok(None)
+    }
+
+    async fn await_start(&self, site: &str) -> Result<(), Failure> {
+        let query = StartsQuery { site: site.to_owned(), ticket: Some(self.args.ticket.to_string()) };
+        give::until_started(self.client.clone(), query, self.args.timeout.get()).await
+    }
+
+    /// The new holder, or the drill's failure.
+    async fn switch_over(&self, began: Instant) -> Result<Result<String, String>, Failure> {
+        self.mark(began, &format!("{} hands {} over", self.holder, self.args.ticket))?;
+        let (request, wait) = self.move_request(&self.successor);
+        Ok(obtain(request, &wait).await.map(|_| self.successor.clone()).map_err(|it| it.text().to_owned()))
+    }
+
+    /// The new holder, or the drill's failure.
+    async fn lose_lease(
+        &self,
+        began: Instant,
+        bound_ms: u64,
+        times: &mut Times,
+    ) -> Result<Result<String, String>, Failure> {
+        let (name, holder) = (&self.args.ticket, &self.holder);
+        let mark = |what: String| self.mark(began, &what);
         if !self.tell(DrillStep::Begin).await? {
             return Err(refusal(format!("{name} has changed since it was checked"), "repeat the command"));
         }
         mark(format!("{holder} stopped renewing {name}"))?;
         // The loop is bounded, because the holder ends the drill by a deadline.
-        let site = loop {
+        loop {
             sleep(LOOK_EVERY).await;
             let (_, ticket) = status_of(&self.client, name).await?;
             let Some(local) = ticket.local else { continue };
@@ -319,26 +434,19 @@ impl<'a> Drill<'a> {
             }
             match ticket.holder {
                 Some(_) if is_same && ticket.takeover == Takeover::Confirmed && !local.drill => {
-                    return Ok(Some(format!(
+                    return Ok(Err(format!(
                         "the drill is cancelled, and {holder} keeps {name} until it has stopped"
                     )));
                 }
                 Some(_) if is_same || !ticket.chosen => {}
-                Some(site) if site != *holder => break site,
-                Some(_) => return Ok(Some(format!("no site took over, so {holder} took {name} back"))),
-                None => return Ok(Some(format!("{holder} released {name}"))),
+                Some(site) if site != *holder => return Ok(Ok(site)),
+                Some(_) => return Ok(Err(format!("no site took over, so {holder} took {name} back"))),
+                None => return Ok(Err(format!("{holder} released {name}"))),
             }
-            if began.elapsed() > Duration::from_millis(self.bound_ms) + self.args.timeout.get() {
-                return Ok(Some("no site took over".to_owned()));
+            if began.elapsed() > Duration::from_millis(bound_ms) + self.args.timeout.get() {
+                return Ok(Err("no site took over".to_owned()));
             }
-        };
-        times.acquired = Some((mark(format!("{site} acquired {name}"))?, site.clone()));
-        let query = StartsQuery { site: site.clone(), ticket: Some(name.to_string()) };
-        if let Err(failure) = give::until_started(self.client.clone(), query, self.args.timeout.get()).await {
-            return Ok(Some(failure.text().to_owned()));
         }
-        times.recovered = Some(mark(format!("{name} runs at {site}"))?);
-        Ok(None)
     }
 
     /// The first sign that the fence plan does not work.
@@ -386,36 +494,11 @@ impl<'a> Drill<'a> {
         let _ = timeout(self.args.timeout.get(), ready).await;
         drop(shown);
         let (request, wait) = self.move_request(site);
-        give::run(request, &GiveArgs::until_started(), &wait).await
-    }
-}
-
-impl Times {
-    fn lateness(&self, bound_ms: u64, within: Option<Period>) -> Option<String> {
-        let seen_within = 2 * LOOK_EVERY;
-        let exceeds = |ms: u64, limit: Duration| Duration::from_millis(ms) > limit;
-        if self
-            .acquired
-            .as_ref()
-            .is_some_and(|(ms, _)| exceeds(*ms, Duration::from_millis(bound_ms) + seen_within))
-        {
-            return Some(format!("the takeover took longer than the forecast of {}", length(bound_ms)));
+        if self.args.json {
+            obtain(request, &wait).await?;
+            return self.await_start(site).await;
         }
-        let within = within?.get();
-        exceeds(self.recovered?, within).then(|| format!("the recovery took longer than {within:?}"))
-    }
-
-    fn result(&self, fault: Option<&str>) -> String {
-        let measured = self.recovered.map(|ms| {
-            let seconds = |ms| Duration::from_millis(ms).as_secs_f64();
-            format!(
-                "recovered in {:.1} s, down for {:.1} s",
-                seconds(ms),
-                seconds(ms - self.stopped.unwrap_or_default())
-            )
-        });
-        let parts: Vec<&str> = fault.into_iter().chain(measured.as_deref()).collect();
-        format!("{}: {}", if fault.is_none() { "PASSED" } else { "FAILED" }, parts.join("; "))
+        give::run(request, &GiveArgs::until_started(), &wait).await
     }
 }
 
@@ -428,24 +511,5 @@ mod tests {
         assert_eq!(runs_on_ms(130, Some(10), Some(90)), 90);
         assert_eq!(runs_on_ms(130, Some(10), None), 10);
         assert_eq!(runs_on_ms(10, Some(130), Some(9)), 10);
-    }
-
-    #[test]
-    fn a_late_takeover_or_start_fails() {
-        let times = Times {
-            stopped: Some(19_000),
-            fenced: None,
-            acquired: Some((28_200, "lyon".into())),
-            recovered: Some(29_400),
-        };
-        assert_eq!(times.lateness(30_000, "30s".parse().ok()), None);
-        assert_eq!(times.result(None), "PASSED: recovered in 29.4 s, down for 10.4 s");
-        assert!(times.lateness(27_000, None).unwrap().contains("forecast"));
-        let late = times.lateness(30_000, "29s".parse().ok());
-        assert!(
-            times
-                .result(late.as_deref())
-                .starts_with("FAILED: the recovery took longer than 29s; recovered in")
-        );
     }
 }

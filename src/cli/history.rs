@@ -1,6 +1,7 @@
 //! `sitegate history`.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -19,6 +20,7 @@ use sitegate_terminal::exit::Exit;
 use sitegate_terminal::failure::Failure;
 use sitegate_terminal::output::print_while_read;
 
+mod audit;
 mod render;
 mod since;
 
@@ -32,6 +34,7 @@ Examples:
   sitegate history --since 'yesterday 21:00' --all
   sitegate history --follow
   sitegate history --events | jq .text
+  sitegate history --since 1y --report failovers.html
 
 Merges the journals of all reachable members. Times are local.";
 
@@ -71,6 +74,9 @@ pub(crate) struct HistoryArgs {
     /// Print this member's journal entries as JSON, one per line
     #[arg(long)]
     json: bool,
+    /// Write the record of drills, failovers and moves as one HTML page; as JSON with --json, or if FILE ends in .json
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["limit", "follow", "all", "events"])]
+    report: Option<PathBuf>,
     #[command(flatten)]
     place: PlaceArgs,
 }
@@ -89,6 +95,9 @@ struct Line {
 /// The member is unreachable at the start, or refuses.
 pub(crate) async fn run(args: &HistoryArgs) -> Result<(), Failure> {
     let client = client_of(args.place.resolve()?);
+    if let Some(file) = &args.report {
+        return audit::write(&client, args.ticket.as_ref(), args.since, file, args.json).await;
+    }
     let limit =
         args.limit.unwrap_or(if args.since.is_some() { LIMIT_MAX } else { LIMIT_DEFAULT }).min(LIMIT_MAX);
     let (lines, missing) = args.fetch(&client, args.since, limit.max(1)).await?;

@@ -36,6 +36,7 @@ use sitegate_terminal::output::{print, print_json_line};
 pub(super) mod adopt;
 mod hand_back;
 mod max_lag;
+mod objectives;
 mod releases;
 pub(super) mod set;
 mod sites;

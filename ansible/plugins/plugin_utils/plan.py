@@ -55,7 +55,7 @@ def check_host(inventory: Inventory, member: Member, host: Host) -> None:
     if member.is_clustered and survey["daemons"]["sitegated"]["enabled"]:
         raise Failure(
             f"{host.name} runs {member.name} as a site with one host, but the inventory has several. Convert the site first: "
-            'see "Clusters of several nodes" in docs/pacemaker.md.'
+            'see "Clusters of several nodes" in docs/pacemaker-by-hand.md.'
         )
     if not member.is_clustered and (survey["has_site_resource"] or survey["daemons"]["sitegate-deputy"]["enabled"]):
         raise Failure(f"{member.name} runs on several nodes, but the inventory has only {host.name}. List all of its nodes.")

@@ -4,14 +4,12 @@ from lab.suite import HOST_NEEDS, HOST_ROOT, PACKAGE, SSH_NEEDS, Ci, Suite, in_p
 from lab.suites.application import databases, events, main, procedures
 
 ORDINARY = [name for name in events.EVENTS if name != "upgrade" and name not in events.BLACKOUTS]
-# With 100 000 copied files, these fail requests (docs/performance.md).
-MOVES = [*(name for name in ORDINARY if "move" in name), "reboot-holder", "reboot-both", "scheduled-job", "database-update"]
 PARTS = (
     *in_parts(events.EVENTS, 3),
     *in_parts(procedures.PROCEDURES, 3),
     "--failed-adoptions --scenarios move",
     "--scenarios two-faults --runs 20 --seed {seed}",
-    *in_parts((name for name in ORDINARY if name not in MOVES), 3, "--real-size"),
+    *in_parts(ORDINARY, 3, "--real-size"),
     "--real-size --scenarios upgrade",
     "--real-size --snapshots --scenarios move,quick-move,move-large-upload,move-dirty-buffers,reboot-holder",
 )

@@ -231,8 +231,9 @@ def isolate_holder(wiki: Wiki, holder: Host, standby: Host) -> None:
     wiki.lab.network.heal("cut")
 
 
-def drill(wiki: Wiki, *_: Host) -> None:
-    said = wiki.lab.do("$", "sitegate drill db --ssh --yes --stay", says="PASSED")
+def drill(within_s: int, wiki: Wiki, *_: Host) -> None:
+    expected = (0, "PASSED") if within_s > FAILOVER_S else (7, "FAILED")
+    said = wiki.lab.do("$", f"sitegate drill db --ssh --yes --stay --within {within_s}s", *expected)
     wiki.record.downtimes.append((float(said.partition(", down for ")[2].split()[0]), False))
     wiki.say(f"  {said}")
 
@@ -400,7 +401,8 @@ EVENTS = {
     "cut-link": Event(partial(cut_link, 1, 45), UNPLANNED._replace(longest_wait_s=START_S)),
     "flapping-link": Event(partial(cut_link, 5, 20), UNPLANNED._replace(longest_wait_s=START_S, health_wrong_s=25, messages=4)),
     "isolated-holder": Event(isolate_holder, CRASH),
-    "drill": Event(drill, CRASH),
+    "drill": Event(partial(drill, FAILOVER_S + START_S), CRASH),
+    "failed-drill": Event(partial(drill, 1), CRASH),
     "backend-killed": Event(lambda wiki, at, _: wiki.shell(at, wiki.database.kill_backend), UNPLANNED._replace(longest_wait_s=START_S)),
     "web-server-broken": Event(break_web_server, UNPLANNED._replace(longest_wait_s=FAILOVER_AFTER_S + START_S)),
     "both-web-servers-broken": Event(break_both_web_servers, UNPLANNED._replace(longest_wait_s=math.inf, messages=math.inf)),

@@ -13,17 +13,19 @@ from lab.judge.verdict import read_verdict
 from lab.rig import packages, scene, systemd
 from lab.rig.hosts import chosen
 from lab.suite import Say, Verdict
-from lab.suites.application import events, procedures, set_up, two_faults
+from lab.suites.application import audit, events, procedures, set_up, two_faults
 from lab.suites.application.judge import Figures, excesses, measure
 from lab.suites.application.wiki import RENDER, Wiki
 
 EVENTS = events.EVENTS | procedures.PROCEDURES | two_faults.EVENTS
+# A move that keeps clients waiting for so long pages, and one of 100 000 files can.
+SLOW_MOVE_S = 12
 HEADINGS = ("Failed requests", "Longest wait, s", "Lost edits", "Lost uploads", "Resets", "Operator's acts", "`health` wrong, s", "Kept")
 HEADINGS_OF_REQUESTS = ("Longest request, s", "Of 5 s")
 HEADINGS_OF_MESSAGES = ("Downtime off, s", "Messages", "Missed pages", "Untrue ends")
 
 
-def play(wiki: Wiki, name: str, kept: Path) -> Figures:
+def play(wiki: Wiki, name: str, kept: Path) -> audit.Played:
     # In real life, events are so far apart that the count of failovers has lapsed, and a group may move again.
     wiki.lab.do("$", "sitegate resume db files web")
     if prepare := EVENTS[name].prepare:
@@ -38,12 +40,13 @@ def play(wiki: Wiki, name: str, kept: Path) -> Figures:
     kept.write_text(json.dumps(asdict(record), default=sorted))
     for message in record.messages:
         wiki.say(f"  message from {message.sender}: {message.text}")
-    return measure(record)
+    return audit.Played(name, began, time.time(), measure(record), EVENTS[name].limits, bool(record.downtimes))
 
 
 def inside(options: Namespace, ground: Path, say: Say) -> Verdict:
     wiki, why, name = Wiki(options, ground, say), [], "the set-up"
     measured: dict[str, list[Figures]] = {name: [] for name in options.events}
+    played: list[audit.Played] = []
     try:
         with scene.setting():
             set_up.install(wiki)
@@ -53,8 +56,11 @@ def inside(options: Namespace, ground: Path, say: Say) -> Verdict:
         for number in range(1, options.runs + 1):
             for name in options.events:
                 runs = measured[name]
-                runs.append(play(wiki, name, options.directory / f"{name}-{len(runs) + 1}.json"))
+                played.append(play(wiki, name, options.directory / f"{name}-{len(runs) + 1}.json"))
+                runs.append(played[-1].figures)
                 say(f"run {number}: {name}: {runs[-1]}")
+        name = "the report"
+        why += audit.disagreements(wiki, played)
         name = "the hand-back"
         set_up.leave(wiki)
     except (RuntimeError, TimeoutError, subprocess.SubprocessError, systemd.Failed) as error:
@@ -67,7 +73,10 @@ def inside(options: Namespace, ground: Path, say: Say) -> Verdict:
     rows = []
     for name, runs in measured.items():
         for figures in runs:
-            exceeded = excesses(figures, EVENTS[name].limits)
+            limits = EVENTS[name].limits
+            if options.real_size and figures.longest_wait_s >= SLOW_MOVE_S:
+                limits = limits._replace(messages=max(limits.messages, 2))
+            exceeded = excesses(figures, limits)
             why += [f"{name}: {text}" for text in exceeded]
             rows.append({"event": name, **figures._asdict(), "result": "FAILED" if exceeded else "ok"})
     return {"ok": not why, "why": why, "events": rows}

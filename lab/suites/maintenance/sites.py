@@ -1,4 +1,4 @@
-"""Two clusters with stonith, set up as in docs/pacemaker.md. paris has `--nodes` nodes and a spare one, and lyon has two."""
+"""Two clusters with stonith, set up as in docs/pacemaker-by-hand.md. paris has `--nodes` nodes and a spare one, and lyon has two."""
 
 import json
 import re

@@ -28,7 +28,7 @@ ARBITRATORS = ("tiebreak", "referee")
 # In the network. The last ones are for members that are added later.
 PLACES = 7
 LEVEL_S = 6.0
-# As in docs/pacemaker.md. With a thousand tickets, Pacemaker needs about a second for each transition and each query.
+# As in docs/pacemaker-by-hand.md. With a thousand tickets, Pacemaker needs about a second for each transition and each query.
 LEVEL_MANY_S = 20.0
 # The cluster that Debian's package has made.
 POSTGRESQL = """<primitive id="r_pg" class="ocf" provider="heartbeat" type="pgsql"><instance_attributes id="g">

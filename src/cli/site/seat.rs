@@ -96,7 +96,7 @@ async fn name_successor(client: &Client, node: Option<&str>) -> Result<String, F
         let text = node.map_or_else(|| "no other node can".to_owned(), |node| format!("{node} cannot"));
         Failure::new(Exit::Refused, format!("{text} take the active role")).hint(
             "it needs a running Pacemaker, `choose-active = true` in fenced.toml, and no file /run/sitegate/not-active; \
-             see docs/pacemaker.md, \"The active node\"",
+             see docs/pacemaker-reference.md, \"The active node\"",
         )
     })
 }
@@ -109,7 +109,7 @@ pub(super) async fn ask(client: &Client) -> Result<Status, Failure> {
             Exit::Refused,
             format!("{} is a single host, not a cluster", status.member),
         )
-        .hint("docs/pacemaker.md, \"Clusters of several nodes\", describes how to add nodes"));
+        .hint("docs/pacemaker-by-hand.md, \"Clusters of several nodes\", describes how to add nodes"));
     }
     Ok(status)
 }

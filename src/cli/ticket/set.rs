@@ -42,6 +42,12 @@ pub(crate) struct SetTicketArgs {
     /// Watch DRBD, or run the ticket's `in-sync`: a standby that has been behind for this long takes over only when forced
     #[arg(long, group = "what", value_name = "TIME", value_parser = parse_max_lag, conflicts_with = "at-sites")]
     max_lag: Option<Period>,
+    /// Warn if a failover of its group may take longer; drills are judged by it
+    #[arg(long, group = "what", value_name = "TIME", conflicts_with_all = ["at-sites", "max_lag"])]
+    rto: Option<Period>,
+    /// Warn if a failover of its group may lose the writes of a longer time; drills are judged by it
+    #[arg(long, group = "what", value_name = "TIME", conflicts_with_all = ["at-sites", "max_lag"])]
+    rpo: Option<Period>,
     #[command(flatten)]
     change: ChangeArgs,
 }
@@ -50,6 +56,11 @@ pub(crate) async fn run(args: &SetTicketArgs) -> Result<(), Failure> {
     let SetTicketArgs { default_timers, failover_within, fence_within, .. } = *args;
     if let Some(limit) = args.max_lag {
         return super::max_lag::set(limit, &args.change).await;
+    }
+    let objectives = [("rto", args.rto), ("rpo", args.rpo)];
+    let objectives = Vec::from_iter(objectives.into_iter().filter_map(|(key, time)| Some((key, time?))));
+    if !objectives.is_empty() {
+        return super::objectives::set(&objectives, &args.change).await;
     }
     match &args.http_check {
         Some(url) => set_check(url.clone(), &args.change).await,

@@ -1,5 +1,6 @@
 //! `sitegate drill` and `tune` against real daemons.
 
+use serde_json::{Value, json};
 use sitegate_test_support::formation::{Formation, Setup, TICKETS};
 use sitegate_test_support::wait::wait_for;
 
@@ -18,6 +19,13 @@ fn formation_with(followers: &str, hooks: &str) -> Formation {
         status["problems"].as_array().is_some_and(Vec::is_empty)
     });
     formation
+}
+
+/// The first group in the report that `host` writes.
+fn reported(formation: &Formation, host: &str) -> Value {
+    let file = formation.path("report.json");
+    formation.ok(host, &format!("history --report {}", file.display()));
+    serde_json::from_slice::<Value>(&std::fs::read(file).unwrap()).unwrap()["groups"][0].take()
 }
 
 #[test]
@@ -49,6 +57,18 @@ fn a_drill_fails_over_moves_back_and_is_remembered() {
     assert!(formation.ok("lyon", "explain db").contains("db drill FAILED: "));
     assert!(formation.metrics("paris").contains("sitegate_drills_failed_total 1"));
     assert!(formation.ok("lyon", "tune db").contains("Fences after a lost lease: 1."));
+    let changes = wait_for("the way back in the report", || {
+        reported(&formation, "tiebreak")["changes"]
+            .as_array()
+            .filter(|it| it[it.len() - 1]["kind"] == "move")
+            .cloned()
+    });
+    let [.., drill, back] = &changes[..] else { panic!("{changes:?}") };
+    assert_eq!(
+        [&drill["drill"]["outcome"], &drill["drill"]["way_back"], &back["to"]],
+        ["failed", "returned", "paris"]
+    );
+    assert!(changes.iter().all(|it| it["kind"] != "failover") && back["by"].is_string(), "{changes:?}");
 }
 
 #[test]
@@ -63,6 +83,59 @@ fn a_lost_member_cancels_a_drill_and_bars_the_next() {
     formation.wait_for_warning("paris", "lyon");
     formation.fails("paris", "drill db --yes", 1, &["not healthy"]);
     assert_eq!(formation.db("paris"), before);
+    assert_eq!(reported(&formation, "tiebreak")["changes"][0]["drill"]["outcome"], "cancelled");
+}
+
+#[test]
+fn a_ticket_that_needs_a_person_is_drilled_and_judged_by_its_objectives() {
+    for terms in ["takeover = \"confirmed\"\n", "manual = true\n"] {
+        let tickets = TICKETS.replace("order = [\"paris\", \"lyon\"]\n", terms) + "rto = \"10m\"\n";
+        let mut formation = Formation::start_with(Setup { tickets, ..Setup::default() });
+        let drill = |formation: &Formation, host: &str| {
+            let ended = wait_for("a drill that begins", || {
+                Some(formation.run(host, "drill db --yes --stay --json")).filter(|it| !it.out.is_empty())
+            });
+            (ended.code, serde_json::from_str::<Value>(&ended.out).unwrap())
+        };
+        let (code, record) = drill(&formation, "paris");
+        assert_eq!(
+            (code, &record["outcome"], &record["way_back"]),
+            (Some(0), &json!("passed"), &json!("stayed")),
+            "{record}"
+        );
+        assert_eq!(formation.db("lyon").0, "lyon");
+        wait_for("the saved date", || {
+            formation.path("tiebreak/state/events/drills-1.json").exists().then_some(())
+        });
+        formation.kill("tiebreak");
+        formation.boot("tiebreak");
+        let metric = "sitegate_last_passed_drill_timestamp_seconds{ticket=\"db\"} ";
+        formation.wait_until_ready();
+        wait_for("the drill's date", || formation.metrics("tiebreak").contains(metric).then_some(()));
+
+        formation.ok("lyon", "ticket set db --rto 1ms");
+        let (code, record) = drill(&formation, "lyon");
+        assert!(code != Some(0) && record["text"].as_str().unwrap().contains("`rto` of 1 ms"), "{record}");
+        formation.kill("lyon");
+        let db = reported(&formation, "tiebreak");
+        assert_eq!(
+            [&db["verdict"], &db["last_tests"][0]["passed"], &db["last_tests"][1]["passed"]],
+            [&json!("missed"), &json!(true), &json!(false)]
+        );
+    }
+}
+
+#[test]
+fn a_forecast_beyond_an_objective_is_a_warning() {
+    let formation = formation();
+    formation.ok("lyon", "ticket set db --rto 5s --rpo 0s");
+    assert!(formation.ok("lyon", "ticket set db --rto 5s").contains("nothing was changed"));
+    formation.wait_for_warning(
+        "tiebreak",
+        "but its `rto` is 5 s; sitegate watches no data of db, but its `rpo` is 0 s",
+    );
+    let checked = formation.run("", &format!("check {}", formation.path("paris").display()));
+    assert!((checked.out + &checked.err).contains("but its `rto` is 5 s"));
 }
 
 #[test]

@@ -178,7 +178,9 @@ pub fn survey(subject: &Subject, in_force: bool) -> io::Result<Findings> {
     found.is_active.then(|| copy.apply(&granted)).transpose()?;
     let after = copy.apply(&edits).and_then(|()| copy.simulate())?;
     found.obstacles.extend(after.disturbed_since(&before).map(|id| {
-        format!("the constraints would stop or move {id}; set this cluster up by hand (docs/pacemaker.md)")
+        format!(
+            "the constraints would stop or move {id}; set this cluster up by hand (docs/pacemaker-by-hand.md)"
+        )
     }));
     if !found.is_active {
         let after = copy.apply(&granted).and_then(|()| copy.simulate())?;

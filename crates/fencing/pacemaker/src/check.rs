@@ -169,7 +169,7 @@ fn nodes(cib: &Cib, roster: &Roster) -> Option<String> {
     (!without.is_empty()).then(|| {
         format!(
             "{UNENFORCED} on {}: if the active node dies, gated resources keep running on the other nodes \
-             while another site starts them too (split brain): see docs/pacemaker.md, `Clusters of several nodes`",
+             while another site starts them too (split brain): see docs/pacemaker-by-hand.md, `Clusters of several nodes`",
             without.join(", ")
         )
     })
@@ -185,7 +185,7 @@ fn site_agent(cib: &Cib, choose_active: bool) -> Option<String> {
     cib.has_site_agent.then(|| {
         format!(
             "a clone of ocf:sitegate:site runs sitegated. Its promotion waits behind any slow action, so maintenance of the active node \
-             can cost the tickets and reset the nodes. {cure}: see docs/pacemaker.md, `Replace the clone`"
+             can cost the tickets and reset the nodes. {cure}: see docs/pacemaker-by-hand.md, `Replace the clone`"
         )
     })
 }

@@ -105,6 +105,9 @@ fn describe(text: &mut String, formation: &Formation) -> fmt::Result {
         if let Some(limit) = terms.max_lag {
             writeln!(text, "max-lag {name} {}", limit.as_millis())?;
         }
+        if !terms.objectives.is_empty() {
+            writeln!(text, "objectives {name} {:?} {:?}", terms.objectives.rto_ms, terms.objectives.rpo_ms)?;
+        }
         if terms.needs.is_critical {
             writeln!(text, "critical {name}")?;
         }
@@ -122,7 +125,7 @@ mod tests {
     /// A new key has to be added to `describe`, and then here.
     #[test]
     fn every_key_of_a_ticket_has_its_place() {
-        let placed = "expire acquire-after takeover without-quorum order failback never only prerequisites max-lag with critical after \
+        let placed = "expire acquire-after takeover without-quorum order failback never only prerequisites max-lag rto rpo with critical after \
                       takeover-limit manual granted-twice";
         assert_eq!(TICKET.keys.iter().map(|key| key.row.name).collect::<Vec<_>>().join(" "), placed);
     }

@@ -42,6 +42,10 @@ pub const FORMATION: Table<Formation> = Table {
     ],
 };
 
+fn objective(ms: Option<u64>) -> String {
+    ms.map_or("none".to_owned(), |ms| period(&std::time::Duration::from_millis(ms)))
+}
+
 /// `[[member]]`.
 pub const MEMBER: Table<Member> = Table {
     name: "member",
@@ -86,6 +90,12 @@ pub const TICKET: Table<Terms> = Table {
             "[Watch the replication](drbd.md#how-it-works): a standby whose copy is older than this takes over only when forced. \
             From 5s to 720h.",
             [], it => it.max_lag => |it| it.as_ref().map_or("none".to_owned(), period)),
+        key!("rto", "none",
+            "The group's [recovery time objective](audit.md#set-objectives). It changes no timer.",
+            [], it => it.objectives.rto_ms => |it| objective(*it)),
+        key!("rpo", "none",
+            "The group's recovery point objective. `\"0s\"` allows no loss.",
+            [], it => it.objectives.rpo_ms => |it| objective(*it)),
         key!("with", "none",
             "Hold this ticket only at the site that holds that one. See [Dependencies](dependencies.md). Not in \
             `[ticket-defaults]`.",

@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use sitegate_host::diagnostic::{Diagnostic, Diagnostics, List, Period, Rejected, Source, Spanned, nearest};
 use sitegate_protocol::{Needs, Prerequisite, TicketName};
+use sitegate_types::recovery::Objectives;
 
 use super::conditions::WrittenPrerequisite;
 use super::dependencies::WrittenNeeds;
@@ -54,10 +55,12 @@ pub struct Terms {
     pub prerequisites: Vec<Prerequisite>,
     /// How old the standby's copy may be for a takeover, if the holder watches the replication.
     pub max_lag: Option<Duration>,
+    /// The objectives of its group.
+    pub objectives: Objectives,
     /// The tickets that it depends on.
     pub needs: Needs,
     /// Set for a manual ticket, with the reaction to two simultaneous holders. Such a ticket has no lease,
-    /// and of the other terms only the prerequisites apply.
+    /// and of the other terms only the prerequisites and objectives apply.
     pub manual: Option<GrantedTwice>,
 }
 
@@ -130,6 +133,8 @@ pub(super) struct TermsEntry {
     only: Option<Spanned<MemberName>>,
     prerequisites: Option<List<WrittenPrerequisite>>,
     max_lag: Option<Spanned<Period>>,
+    rto: Option<Spanned<Period>>,
+    rpo: Option<Spanned<Period>>,
     manual: Option<Spanned<bool>>,
     granted_twice: Option<Spanned<GrantedTwice>>,
     with: Option<Spanned<WrittenTicket>>,
@@ -199,6 +204,7 @@ impl TermsEntry {
             only,
             prerequisites: self.prerequisites(defaults, setting.source, diagnostics),
             max_lag: None,
+            objectives: self.objectives(defaults),
             needs: Needs::default(),
             manual: None,
         };
@@ -225,7 +231,11 @@ impl TermsEntry {
             setting.with_the_rest(setting.order(it, diagnostics)) != led.order
                 && setting.origin != Origin::Stored
         });
+        let objective =
+            |own: Option<&Spanned<Period>>, led| own.filter(|it| Some(millis(it)) != led).map(Spanned::span);
         let differing = [
+            ("rto", objective(self.rto.as_ref(), led.objectives.rto_ms)),
+            ("rpo", objective(self.rpo.as_ref(), led.objectives.rpo_ms)),
             ("expire", period(self.expire.as_ref(), led.expire)),
             ("acquire-after", period(self.acquire_after.as_ref(), led.acquire_after)),
             ("takeover", self.takeover.filter(|own| *own != led.takeover).map(|_| with.clone())),
@@ -310,6 +320,13 @@ impl TermsEntry {
         }
     }
 
+    fn objectives(&self, defaults: &Self) -> Objectives {
+        Objectives {
+            rpo_ms: self.rpo.as_ref().or(defaults.rpo.as_ref()).map(millis),
+            rto_ms: self.rto.as_ref().or(defaults.rto.as_ref()).map(millis),
+        }
+    }
+
     fn takeover_limit(&self, defaults: &Self) -> NonZeroU32 {
         self.takeover_limit.or(defaults.takeover_limit).unwrap_or(TAKEOVER_LIMIT_DEFAULT)
     }
@@ -391,10 +408,15 @@ impl TermsEntry {
             only: None,
             prerequisites: self.prerequisites(defaults, setting.source, diagnostics),
             max_lag: None,
+            objectives: self.objectives(defaults),
             needs: Needs::default(),
             manual: Some(twice.map_or(GrantedTwice::default(), |twice| *twice.get_ref())),
         }
     }
+}
+
+fn millis(period: &Spanned<Period>) -> u64 {
+    u64::try_from(period.get_ref().get().as_millis()).unwrap_or(u64::MAX)
 }
 
 fn no_acquire_after(source: &Source, name: &TicketName, heading: Range<usize>) -> Diagnostic {

@@ -10,6 +10,7 @@ use axum::http::Method;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use sitegate_api::recovery::DRILL_RECORD_PATH;
 use sitegate_api::{ROLL_PATH, ReloadAnswer};
 use sitegate_host::message::printed;
 use tokio::sync::oneshot;
@@ -95,6 +96,7 @@ impl Api {
             .route("/v1/starts", get(starts::starts))
             .route("/v1/starts/groups", get(starts::group_starts))
             .route("/v1/drill", post(drill::drill))
+            .route(DRILL_RECORD_PATH, post(drill::record))
             .route("/v1/reload", post(reload))
             .route("/healthz", get(status::healthz))
             .route("/metrics", get(metrics::metrics))
@@ -137,6 +139,7 @@ async fn admit(State(api): State<Arc<Api>>, request: Request, next: Next) -> Res
         commands::comparison::PATH,
         stand_down::PATH,
         catch_up::PATH,
+        DRILL_RECORD_PATH,
     ]
     .contains(&request.uri().path())
         && who.is_some_and(Who::is_member);

@@ -5,6 +5,7 @@
 //! events come from the snapshots and the list of problems, and are kept in [`Events`]. Both use the same ids
 //! and sentences.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sitegate_api::{Event, Problem};
@@ -53,6 +54,8 @@ pub struct Events {
     pub(crate) testing: Mutex<()>,
     /// Why deliveries fail, for the command and for the webhook.
     pub(crate) failures: std::sync::Mutex<[Option<String>; 2]>,
+    /// By ticket: when its last passed drill began, in seconds since 1970.
+    pub(crate) passed_drills: watch::Sender<BTreeMap<String, u64>>,
     /// The id of the page about the current outage.
     pub(crate) outage: watch::Sender<Option<String>>,
     /// Wakes the senders of notifications after a reload, or after a receiver has passed a test.

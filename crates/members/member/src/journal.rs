@@ -10,7 +10,7 @@ pub use commands::{describe_command, describe_refusal};
 pub use notes::describe;
 pub(crate) use notes::suspension_reason;
 pub use sitegate_journal::{
-    Broken, Chain, ChainHash, Content, Draft, Entry, FILE_BYTES_MAX, FILES_MAX, Journal, Moment, content,
-    read_all, read_newest, read_since, redacted, verify,
+    Broken, Chain, ChainHash, Content, Draft, Entry, FILE_BYTES_MAX, FILES_MAX, Journal, Moment, archive,
+    content, read_all, read_newest, read_since, redacted, verify,
 };
 pub use votes::Voted;

@@ -59,6 +59,8 @@ pub(crate) struct Errors {
     pub(crate) failover_after: BTreeMap<TicketName, Duration>,
     /// How long each start may take, which is read for the same reason.
     pub(crate) start_within: BTreeMap<TicketName, Duration>,
+    /// The same goes for the checksums of the plans.
+    pub(crate) checksums: BTreeMap<String, u32>,
 }
 
 impl Errors {
@@ -89,7 +91,7 @@ impl Errors {
             .collect();
         let mut others = checked.problems;
         others.retain(|problem| checked.voiding.iter().all(|(_, error)| error != problem));
-        Self { void, others, failover_after, start_within }
+        Self { void, others, failover_after, start_within, checksums: crate::checksums::read(directory) }
     }
 
     /// Takes the errors that were found after a reload. The daemons reload one after the other, and their

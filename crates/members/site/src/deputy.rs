@@ -1,5 +1,5 @@
 //! `sitegate-deputy`: enforces the deadlines of a site's tickets on each cluster node that does not run
-//! `sitegated` (docs/pacemaker.md, "Clusters of several nodes").
+//! `sitegated` (docs/pacemaker-by-hand.md, "Clusters of several nodes").
 //!
 //! It does not vote. It polls the node that runs `sitegated` (the *seat*) for its fence daemon's
 //! status, and arms, extends and fences this node's fence daemon to match. If the seat dies, this node's

@@ -16,6 +16,7 @@ pub mod active;
 mod attributes;
 mod budget;
 mod checks;
+mod checksums;
 mod comparison;
 mod convert;
 pub mod departure;

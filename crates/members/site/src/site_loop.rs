@@ -14,7 +14,9 @@ use sitegate_fence_client::wire::{Notice, Reason, Receipt};
 use sitegate_fence_client::{Client, Event as FencedEvent, Events};
 use sitegate_host::program::Runner;
 use sitegate_member::event_loop::now;
-use sitegate_member::journal::content::{Fence, FenceLevel, Nothing, Receipt as ReceiptDetail, TokenDetail};
+use sitegate_member::journal::content::{
+    Fence, FenceLevel, Nothing, Plans, Receipt as ReceiptDetail, TokenDetail,
+};
 use sitegate_member::journal::{Content, Draft, Moment};
 use sitegate_member::site::{Lookout, OwnProblem, SiteFacts, SitePort, SiteTask};
 use sitegate_member::state::settings::late_plans;
@@ -207,6 +209,7 @@ impl SiteLoop {
         }
         // Check the files before querying the fence daemon, so that no invalid receipt is acted on.
         self.errors = self.find_errors().await;
+        self.note_plans(&self.errors);
         self.log_findings_of_start();
         self.findings_changed();
         while self.once().await {}
@@ -245,6 +248,9 @@ impl SiteLoop {
 
     fn examined(&mut self, number: u64, errors: Errors, done: oneshot::Sender<()>) {
         if number == self.examinations {
+            if errors.checksums != self.errors.checksums {
+                self.note_plans(&errors);
+            }
             self.errors.update(errors);
         }
         if let Some(link) = &self.link {
@@ -388,6 +394,11 @@ impl SiteLoop {
         let draft = Draft { ticket, member: None, text, content };
         let lost = self.port.journal.write(vec![draft], Moment::new(now()));
         self.port.shared.metrics.journal_lost.add(lost);
+    }
+
+    fn note_plans(&self, found: &Errors) {
+        let plans = Plans { checksums: found.checksums.clone() };
+        self.note(None, "read the fence plans".into(), Content::Plans(plans));
     }
 
     fn connect(&self, line: Line) {

@@ -6,9 +6,11 @@
 
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
+use sitegate_types::recovery::DrillRecord;
 
 mod detail;
 mod formation;
+mod groups;
 mod vote;
 
 pub use detail::{
@@ -17,6 +19,7 @@ pub use detail::{
     Receipt, RecoveryPeers, Serving, Silence, Stop, TokenDetail, Until, Wanted,
 };
 pub use formation::{Configured, ListedMember, MemberList, MemberState};
+pub use groups::{Groups, Plans};
 pub use vote::{Proposal, Register, Renewal, Value as ChosenValue, Vote};
 
 /// Why an entry cannot be read.
@@ -149,12 +152,16 @@ contents! {
     "drill-cancelled" DrillCancelled(TokenDetail),
     /// The result of `sitegate drill`.
     "drilled" Drilled(Drilled),
+    /// A step of a drill at any site.
+    "drill" Drill(Box<DrillRecord>),
 
     // Entries about this site's fence daemon.
     /// The fence daemon answers.
     "fence-up" FenceUp(Nothing),
     /// The fence daemon has reloaded fenced.toml.
     "fence-reloaded" FenceReloaded(Nothing),
+    /// The fence plans have changed. Each process repeats them.
+    "plans" Plans(Plans),
     /// The fence daemon has reset the host to fence a ticket. Each start of the member may repeat this entry.
     "host-reset" HostReset(TokenDetail),
     /// The replicas of a ticket's group have caught up, or their time is over. The ticket's stop begins only now.
@@ -215,6 +222,8 @@ contents! {
     "configured" Configured(Configured),
 
     // Entries about problems.
+    /// The state of a group has changed, or an hour has passed.
+    "groups" Groups(Groups),
     /// A problem began.
     "problem-began" ProblemBegan(Problem),
     /// A problem ended.

@@ -2,15 +2,17 @@
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Read, Seek, SeekFrom, Write};
+use std::io::{BufRead, BufReader, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use sitegate_host::durable::{DurableError, sync_parent};
 use sitegate_host::modes::{self, PRIVATE_DIRECTORY, PRIVATE_FILE};
 
+use crate::archive;
 use crate::chain::{ChainHash, hash_of, heading, is_later_heading, link, read_heading};
 use crate::entry::{Draft, Entry, Moment};
+use crate::lines::{LINE_BYTES_MAX, SUFFIX, first_seq, for_each_line, list, read_line};
 
 /// How long a file grows before the next is begun, in bytes.
 pub const FILE_BYTES_MAX: u64 = 2 * 1024 * 1024;
@@ -19,11 +21,6 @@ const WRITE_BYTES: usize = 60 * 1024;
 /// How many files are kept: with the size of each, some hundred thousand entries, or years of an orderly
 /// formation.
 pub const FILES_MAX: usize = 16;
-/// The longest line that is read; ours are far shorter.
-const LINE_BYTES_MAX: u64 = 256 * 1024;
-
-const SUFFIX: &str = ".jsonl";
-
 /// The journal's files, open for appending.
 #[derive(Debug)]
 pub(crate) struct Files {
@@ -41,10 +38,10 @@ impl Files {
         modes::ensure_directory(directory, PRIVATE_DIRECTORY)
             .map_err(DurableError::on("create the directory", directory))?;
         modes::correct_directory(directory, PRIVATE_DIRECTORY, PRIVATE_FILE);
-        while let Some(newest) = list(directory)?.pop() {
+        while let Some(newest) = list(directory, SUFFIX)?.pop() {
             let open = File::options().read(true).write(true).open(&newest);
             let mut file = open.map_err(DurableError::on("open", &newest))?;
-            let next = first_seq(&newest).unwrap_or(1);
+            let next = first_seq(&newest, SUFFIX).unwrap_or(1);
             let end = find_end(&mut file, next).map_err(DurableError::on("read", &newest))?;
             let length = file.metadata().map_err(DurableError::on("read", &newest))?.len();
             match end {
@@ -131,9 +128,13 @@ impl Files {
     }
 
     fn forget_oldest(&self) -> Result<(), DurableError> {
-        let files = list(&self.directory)?;
+        let files = list(&self.directory, SUFFIX)?;
         for oldest in &files[..files.len().saturating_sub(FILES_MAX)] {
-            fs::remove_file(oldest).map_err(DurableError::on("remove", oldest))?;
+            // The next new file repeats the attempt. A full disk bounds the journal meanwhile.
+            if let Err(error) = archive::take(&self.directory, oldest) {
+                tracing::warn!(%error, source = %error.source, "cannot archive the journal's oldest entries");
+                break;
+            }
         }
         Ok(())
     }
@@ -175,44 +176,13 @@ fn find_end(file: &mut File, next: u64) -> std::io::Result<Option<End>> {
     Ok(None)
 }
 
-/// A whole line without its newline, and how many bytes it took; `None` at the end or where a line was cut
-/// short.
-fn read_line(reader: &mut impl BufRead) -> std::io::Result<Option<(String, u64)>> {
-    let mut line = Vec::new();
-    let bytes = reader.take(LINE_BYTES_MAX).read_until(b'\n', &mut line)? as u64;
-    if line.pop() != Some(b'\n') {
-        return Ok(None);
-    }
-    let line = String::from_utf8(line)
-        .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
-    Ok(Some((line, bytes)))
-}
-
-/// The journal's files, oldest first.
-fn list(directory: &Path) -> Result<Vec<PathBuf>, DurableError> {
-    let entries = fs::read_dir(directory).map_err(DurableError::on("read", directory))?;
-    let mut files = Vec::new();
-    for entry in entries {
-        let path = entry.map_err(DurableError::on("read", directory))?.path();
-        if first_seq(&path).is_some() {
-            files.push(path);
-        }
-    }
-    files.sort();
-    Ok(files)
-}
-
-fn first_seq(path: &Path) -> Option<u64> {
-    path.file_name()?.to_str()?.strip_suffix(SUFFIX)?.parse().ok()
-}
-
 /// The newest `limit` entries, oldest first: of one ticket or of all.
 ///
 /// # Errors
 /// If a file cannot be read.
 pub fn read_newest(directory: &Path, ticket: Option<&str>, limit: usize) -> Result<Vec<Entry>, DurableError> {
     let mut newest: VecDeque<Entry> = VecDeque::new();
-    for path in list(directory)?.iter().rev() {
+    for path in list(directory, SUFFIX)?.iter().rev() {
         if newest.len() >= limit {
             break;
         }
@@ -248,7 +218,7 @@ pub fn read_since(
     since: SystemTime,
     mut take: impl FnMut(String) -> bool,
 ) -> Result<(), DurableError> {
-    let mut files = list(directory)?;
+    let mut files = list(directory, SUFFIX)?;
     let newest = files.pop();
     let is_older =
         |path: &PathBuf| fs::metadata(path).and_then(|file| file.modified()).is_ok_and(|at| at < since);
@@ -259,22 +229,6 @@ pub fn read_since(
             wanted
         })?;
         if !wanted {
-            break;
-        }
-    }
-    Ok(())
-}
-
-fn for_each_line(path: &Path, mut take: impl FnMut(String) -> bool) -> Result<(), DurableError> {
-    let file = match File::open(path) {
-        Ok(file) => file,
-        // The oldest file may be deleted during the read.
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(DurableError::on("open", path)(error)),
-    };
-    let mut reader = BufReader::new(file);
-    while let Some((line, _)) = read_line(&mut reader).map_err(DurableError::on("read", path))? {
-        if !take(line) {
             break;
         }
     }
@@ -315,7 +269,7 @@ mod tests {
     fn goes_on_where_it_ended_even_if_cut_short() {
         let directory = tempfile::tempdir().unwrap();
         fill(&mut Files::open(directory.path()).unwrap(), 3, 10);
-        let path = list(directory.path()).unwrap().pop().unwrap();
+        let path = list(directory.path(), SUFFIX).unwrap().pop().unwrap();
         let mut file = File::options().append(true).open(&path).unwrap();
         file.write_all(b"{\"seq\":4,\"at\":\"20").unwrap();
         fill(&mut Files::open(directory.path()).unwrap(), 2, 10);
@@ -327,7 +281,7 @@ mod tests {
     fn file_of_a_later_format_is_unchanged() {
         let directory = tempfile::tempdir().unwrap();
         fill(&mut Files::open(directory.path()).unwrap(), 3, 10);
-        let path = list(directory.path()).unwrap().pop().unwrap();
+        let path = list(directory.path(), SUFFIX).unwrap().pop().unwrap();
         let later = whole(directory.path()).replace("\"sitegate-journal\":1", "\"sitegate-journal\":2");
         fs::write(&path, &later).unwrap();
         fill(&mut Files::open(directory.path()).unwrap(), 2, 10);
@@ -357,7 +311,7 @@ mod tests {
         let mut files = Files::open(directory.path()).unwrap();
         let count = per_file * (FILES_MAX as u64 + 3);
         fill(&mut files, count, padding);
-        assert_eq!(list(directory.path()).unwrap().len(), FILES_MAX);
+        assert_eq!(list(directory.path(), SUFFIX).unwrap().len(), FILES_MAX);
         let text = whole(directory.path());
         assert!(verify(text.lines()).unwrap() < count);
 

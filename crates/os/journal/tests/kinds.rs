@@ -9,12 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use sitegate_journal::content::{
     Acquiring, Armed, Ballot, Changes, ChosenValue, Command, Configured, Count, Drilled, EpochDetail, Failed,
-    Fence, FenceLevel, Gap, GivingUp, Holders, Intent, Leap, Life, ListedMember, MemberList, MemberState,
-    Mode, Nothing, Offset, Parked, Problem, Process, Proposal, Receipt, RecoveryPeers, Register, Renewal,
-    Serving, Silence, TokenDetail, Until, Vote, Wanted,
+    Fence, FenceLevel, Gap, GivingUp, Groups, Holders, Intent, Leap, Life, ListedMember, MemberList,
+    MemberState, Mode, Nothing, Offset, Parked, Plans, Problem, Process, Proposal, Receipt, RecoveryPeers,
+    Register, Renewal, Serving, Silence, TokenDetail, Until, Vote, Wanted,
 };
 use sitegate_journal::{Content, Draft, Entry, Journal, Moment, Unread, read_all, read_newest, verify};
 use sitegate_protocol::{Boot, FreeReason, GiveUp, Incarnation, Now, Raw, StandbyMode, Suspension, Token};
+use sitegate_types::recovery::{Availability, DataLoss, DrillRecord, GroupState};
 
 const GOLDEN: &str = include_str!("kinds.jsonl");
 const GIVING_UP: GivingUp =
@@ -173,6 +174,13 @@ fn all() -> Vec<Content> {
     all.push(Content::CommandRefused(Command { command, by, reason, request: 7 }));
     all.extend([Content::CaughtUp, Content::Drained].map(|it| it(TokenDetail { token: TOKEN })));
     all.push(Content::Running(Serving { token: TOKEN, was_synchronous: false }));
+    all.push(Content::Drill(Box::new(DrillRecord { loss: DataLoss::NOTHING, ..DrillRecord::default() })));
+    all.push(Content::Plans(Plans { checksums: [("db".into(), 7)].into() }));
+    let down = GroupState { availability: Availability::Down, ..GroupState::default() };
+    all.push(Content::Groups(Groups::of(
+        &[("db".into(), GroupState::default()), ("web".into(), down)].into(),
+        true,
+    )));
     all
 }
 

@@ -36,7 +36,7 @@ impl Facts<'_> {
     }
 
     fn explains(&self, cause: &ReportedProblem, effect: &ReportedProblem) -> bool {
-        if [cause, effect].iter().any(|it| it.id == Id::DataKept) {
+        if [cause, effect].iter().any(|it| matches!(it.id, Id::DataKept | Id::ObjectiveAtRisk)) {
             return false;
         }
         if self.is_same_fault(cause, effect) {

@@ -21,6 +21,7 @@ mod ledger;
 mod outlook;
 mod prospects;
 mod quorum;
+mod recovery;
 mod replication;
 mod report;
 mod seen;

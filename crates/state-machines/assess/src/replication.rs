@@ -2,7 +2,7 @@
 
 use sitegate_api::Loss;
 use sitegate_api::postgres::{Database, IN_SYNC, InSync, Mode, Server, ServerRole};
-use sitegate_api::replication::{BEHIND, Behind, WATCH, Watch, force_command};
+use sitegate_api::replication::{BEHIND, Behind, Source, WATCH, Watch, force_command};
 use sitegate_protocol::{Attribute, Ballot, Hindrance, MemberId, Tenancy, TicketName};
 
 use crate::prospects::Prospects;
@@ -31,6 +31,11 @@ impl Ticket {
 /// Whether the ticket gates data that other software replicates.
 pub(crate) fn has_data(ticket: &Ticket) -> bool {
     watch(ticket).is_some()
+}
+
+/// Whether only the product's own stop gets the last write to the standby.
+pub(crate) fn is_unchecked_after_stop(ticket: &Ticket) -> bool {
+    watch(ticket).is_some_and(|(_, watch)| watch.source != Source::Drbd)
 }
 
 /// The most that a failover from the holder of `tenancy` loses. A holder that is cut off cannot store the mark, and

@@ -68,13 +68,18 @@ impl Findings<'_> {
 }
 
 impl Outlook {
+    /// Whether this member's state is current enough to judge groups.
+    pub(crate) fn is_informed(&self, snapshot: &Snapshot) -> bool {
+        snapshot.view.standing == StandingView::Voting
+            && self.prospects.has_quorum
+            && self.prospects.knows_all_members()
+    }
+
     /// The groups that are not healthy, by their first tickets. A member that may be out of date knows of no group.
     #[must_use]
     pub fn unhealthy_groups(&self, snapshot: &Snapshot) -> BTreeMap<TicketName, Condition> {
         let (facts, settings) = (self.facts(snapshot), &self.prospects.settings);
-        let is_informed = snapshot.view.standing == StandingView::Voting
-            && self.prospects.has_quorum
-            && self.prospects.knows_all_members();
+        let is_informed = self.is_informed(snapshot);
         let heads = settings.tickets.keys().filter(|name| settings.dependencies.leader(name).is_none());
         let judged = heads.filter_map(|head| {
             let condition = self.condition(&facts, head)?;
@@ -146,6 +151,7 @@ const fn is_chore(id: &ProblemId) -> bool {
             | ProblemId::MtuBlackHole
             | ProblemId::NearAutoPause
             | ProblemId::NotificationsFail
+            | ProblemId::ObjectiveAtRisk
             | ProblemId::PlanOutdated
             | ProblemId::RegisterLimit
             | ProblemId::ReloadRefused

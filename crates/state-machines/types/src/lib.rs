@@ -11,6 +11,7 @@ mod arming;
 mod attribute;
 mod extension;
 mod name;
+pub mod recovery;
 mod resource;
 pub mod roll;
 mod table;

@@ -23,6 +23,7 @@ use crate::formation::{
     ApplyRequest, CheckRequest, ConfigHistory, ConfigText, MembersRequest, ReloadAnswer, Verdict,
 };
 use crate::query::{ConfigQuery, HistoryQuery, MetricsQuery, StatusQuery, TicketMetricsQuery, WatchQuery};
+use crate::recovery::{DRILL_RECORD_PATH, DrillRecord};
 use crate::site::{Departure, DrillReply, DrillRequest, SiteIdentity, Successor};
 use crate::status::{Changes, Explanation, Members, Status};
 
@@ -167,6 +168,12 @@ impl Client {
     /// `GET /v1/members/NAME/journal`: the [`journal`](Self::journal) of any reachable member.
     pub async fn journal_of(&self, member: &str) -> Result<Lines<Value>, Error> {
         let path = format!("/v1/members/{}/journal", utf8_percent_encode(member, RESERVED));
+        self.0.stream(&Request::get(path), self.0.reply_bytes_max).await
+    }
+
+    /// `GET /v1/members/MEMBER/archive`.
+    pub async fn archive_of(&self, member: &str) -> Result<Lines<Value>, Error> {
+        let path = format!("/v1/members/{}/archive", utf8_percent_encode(member, RESERVED));
         self.0.stream(&Request::get(path), self.0.reply_bytes_max).await
     }
 
@@ -360,6 +367,12 @@ impl Client {
     /// `POST /v1/drill`. Only for the ticket's holder.
     pub fn drill(&self, request: &DrillRequest) -> Call<'_, DrillReply> {
         self.call(Request::post("/v1/drill", request))
+    }
+
+    /// Records a step of a drill at all reachable members. The reply to its first step has what the member knows of the
+    /// ticket.
+    pub fn record_drill(&self, record: &DrillRecord) -> Call<'_, DrillRecord> {
+        self.call(Request::post(DRILL_RECORD_PATH, record))
     }
 
     /// `POST /v1/departure`. Only for the site's own hosts.

@@ -80,6 +80,7 @@ const fn words(id: &ProblemId) -> Option<&'static str> {
         ProblemId::ServiceDisabled => "{ticket} is stopped on purpose at {member}",
         ProblemId::PlanOutdated => "the fence plan of {ticket} no longer fits the cluster of {member}",
         ProblemId::DataKept => "{member} has kept data of {ticket} that the primary may lack",
+        ProblemId::ObjectiveAtRisk => "a failover of {ticket} may miss its objectives",
         ProblemId::StopFails => "{member} cannot stop {ticket}",
         ProblemId::PlanBroken => "the fence plan of {ticket} at {member} can no longer run",
         ProblemId::Other(_) => return None,

@@ -22,6 +22,7 @@ mod overall;
 pub mod postgres;
 mod problem;
 mod query;
+pub mod recovery;
 pub mod replication;
 mod site;
 mod status;

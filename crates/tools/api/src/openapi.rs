@@ -113,6 +113,11 @@ fn reads(api: &mut Document) {
     api.route("GET /v1/journal", "This member's whole journal; see dev/journal.md").reply::<Object>(LINES);
     api.route("GET /v1/members/{member}/journal", "The whole journal of a reachable member")
         .reply::<Object>(LINES);
+    api.route(
+        "GET /v1/members/{member}/archive",
+        "What a reachable member has kept of the entries before its journal",
+    )
+    .reply::<Object>(LINES);
     api.route("GET /healthz", "200, or 503 if this member is unhealthy").reply::<String>(TEXT);
     api.route("GET /metrics", "Metrics for Prometheus").query::<MetricsQuery>().reply::<String>(TEXT);
     api.route("GET /metrics/tickets", "Only the series of single tickets")

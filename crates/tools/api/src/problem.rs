@@ -196,6 +196,8 @@ open_enum! {
         PlanOutdated = "plan-outdated",
         /// A former primary has kept data that the new one may lack.
         DataKept = "data-kept",
+        /// The forecast of a failover exceeds the ticket's `rto` or `rpo`.
+        ObjectiveAtRisk = "objective-at-risk",
     }
 }
 

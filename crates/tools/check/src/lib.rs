@@ -29,6 +29,7 @@ use sitegate_member::tls::{MemberTls, Standing};
 mod checked;
 mod files;
 mod node_tickets;
+mod objectives;
 mod pairs;
 mod render;
 mod selinux;
@@ -205,6 +206,7 @@ impl<'a> Host<'a> {
             pairs::check(formation, self.local, fence, &mut checked);
         }
         node_tickets::check(formation, self.fence, &mut checked);
+        checked.warnings.extend(objectives::warnings(formation, self.fence));
         checked
     }
 

@@ -197,7 +197,7 @@ fn completed(mut args: CreateArgs) -> Result<CreateArgs, Failure> {
     if !args.options.is_empty() && (args.observe || args.node_tickets.is_some()) {
         return Err(Failure::new(
             Exit::Usage,
-            "--with, --after, --http-check and --max-lag do not apply to --observe or --node-tickets",
+            "the options of a ticket, such as --with, do not apply to --observe or --node-tickets",
         ));
     }
     if let Some(unit) = args.node_tickets.clone() {

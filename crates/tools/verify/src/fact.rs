@@ -314,6 +314,9 @@ impl Read {
             | Content::DrillBegan(_)
             | Content::DrillCancelled(_)
             | Content::Drilled(_)
+            | Content::Drill(_)
+            | Content::Plans(_)
+            | Content::Groups(_)
             | Content::Unbarred(_) => return,
         };
         if let Some(ticket) = &entry.ticket {

@@ -116,6 +116,16 @@ pub fn read(arguments: &[String]) -> Result<Vec<Journal>, SourceError> {
     Ok(named.into_iter().flat_map(|(name, pieces)| namesakes(&name, pieces)).collect())
 }
 
+/// The journals in the stored `lines` of `member`: more than one if its name has had several members.
+#[must_use]
+pub fn of_lines(member: &str, lines: Vec<String>) -> Vec<Journal> {
+    let starts = lines.iter().filter(|line| Entry::kind_in(line) == Some("started"));
+    let id =
+        starts.filter_map(|line| start_of(&serde_json::from_str(line).ok()?)).find_map(|start| id_of(&start));
+    let lines = lines.into_iter().map(Line::Stored).collect();
+    namesakes(member, vec![Piece { member: member.to_owned(), id, source: member.to_owned(), lines }])
+}
+
 /// The journals of all members that have had one name. A successor may have a host of its own, or continue in
 /// the same files.
 fn namesakes(name: &str, pieces: Vec<Piece>) -> Vec<Journal> {

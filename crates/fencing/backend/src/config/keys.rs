@@ -77,7 +77,7 @@ pub const ROSTER: Table<()> = Table {
         key!(
             "nodes",
             "this node",
-            "The [cluster's nodes](pacemaker.md#clusters-of-several-nodes). Every plan then needs a `pacemaker` level.",
+            "The [cluster's nodes](pacemaker-by-hand.md#clusters-of-several-nodes). Every plan then needs a `pacemaker` level.",
             [Restart]
         ),
         key!(
@@ -95,7 +95,7 @@ pub const ROSTER: Table<()> = Table {
         key!(
             "choose-active",
             "`false`",
-            "Whether the deputies [choose the active node](pacemaker.md#the-active-node). Otherwise a clone of `ocf:sitegate:site` must do that.",
+            "Whether the deputies [choose the active node](pacemaker-reference.md#the-active-node). Otherwise a clone of `ocf:sitegate:site` must do that.",
             []
         ),
     ],

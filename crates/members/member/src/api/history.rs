@@ -8,6 +8,7 @@ use axum::routing::{get, post};
 use super::state::Api;
 
 mod events;
+mod groups;
 mod journal;
 mod paging;
 mod record;
@@ -20,6 +21,7 @@ pub(super) fn routes() -> Router<Arc<Api>> {
         .route("/v1/history", get(journal::history))
         .route("/v1/journal", get(journal::journal))
         .route("/v1/members/{member}/journal", get(journal::journal_of))
+        .route("/v1/members/{member}/archive", get(journal::archive_of))
         .route("/v1/story", get(story::story))
         .route("/v1/story/account", get(story::account))
         .route("/v1/events", get(events::events))

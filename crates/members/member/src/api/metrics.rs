@@ -127,6 +127,12 @@ impl Collector for MemberSeries {
         page.problems(self.status.problems.as_deref().unwrap_or_default())?;
         page.summary(&self.status.summary)?;
         page.transfers(self.transfers)?;
+        let drills = self.shared.events.passed_drills.borrow().clone();
+        page.family(
+            "last_passed_drill_timestamp_seconds",
+            "Unix time of a ticket's last passed drill; absent before the first.",
+            drills.iter().map(|(ticket, at)| ([("ticket", ticket.as_str())], *at)),
+        )?;
         page.round_trips(&self.round_trips)?;
         page.counters(&self.shared.metrics)
     }

@@ -106,6 +106,10 @@ impl Api {
             site: self.shared.site(),
             failed_checks: self.shared.failed_checks(CHECK_COUNTS_FOR),
             open_starts: self.shared.open_starts(),
+            objectives: (self.shared.configuration.get().formation.tickets.iter())
+                .filter(|(_, it)| !it.objectives.is_empty() && it.needs.with.is_none())
+                .map(|(name, it)| (name.clone(), it.objectives))
+                .collect(),
             host: self.host(observed),
         };
         let Some(assessment) = self.monitor.assess(&inputs) else { return };

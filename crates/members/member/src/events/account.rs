@@ -166,6 +166,9 @@ pub(super) struct Request {
     pub(super) is_revoke: bool,
     /// The request's user and reason, as [`author`] formats them.
     pub(super) author: String,
+    /// The user alone.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(super) by: String,
 }
 
 impl Request {

@@ -147,7 +147,7 @@ fn holder_of(token: Token) -> Option<MemberId> {
 
 fn request(intent: &Intent) -> Request {
     let author = author(&intent.author.who, &intent.reason);
-    Request { version: intent.version, is_revoke: intent.wanted.forbids_leases(), author }
+    Request { version: intent.version, is_revoke: intent.wanted.forbids_leases(), author, by: String::new() }
 }
 
 /// The request of a grant. It has no author while this member has only the desired state from before the

@@ -77,8 +77,25 @@ pub struct Merger {
 
 impl Merger {
     /// A merger that ties the events of these groups together.
-    pub(crate) fn of_groups(dependencies: Arc<Dependencies>) -> Self {
+    #[must_use]
+    pub fn of_groups(dependencies: Arc<Dependencies>) -> Self {
         Self { dependencies, ..Self::default() }
+    }
+
+    /// The argument of [`Self::tell`] for so many `members`. The holder votes for itself, and the `missing` ones may have.
+    #[must_use]
+    pub fn votes_min(members: usize, missing: usize) -> usize {
+        (members / 2).saturating_sub(missing).max(1)
+    }
+
+    /// Who has ended a lease by a move, a revoke or an attestation, by its ticket and token.
+    #[must_use]
+    pub fn ended_by(&self) -> BTreeMap<(String, u64), String> {
+        let by =
+            |lease: &Lease| Some(lease.end.attestation.as_ref().or(lease.end.request.as_ref())?.by.clone());
+        let named =
+            self.leases.values().filter_map(|(it, _)| Some(((it.ticket.clone(), it.token.0), by(it)?)));
+        named.filter(|(_, by)| !by.is_empty()).collect()
     }
 
     /// Adds an account, or the next part of one, of the member with the id `member`.
@@ -127,12 +144,7 @@ impl Merger {
 
     /// The selected events, oldest first. A lease is believed if its holder recorded it, or `votes_min` other
     /// members voted for it.
-    pub(crate) fn tell(
-        self,
-        selection: &Selection,
-        votes_min: usize,
-        name: &dyn Fn(u8) -> String,
-    ) -> Vec<Event> {
+    pub fn tell(self, selection: &Selection, votes_min: usize, name: &dyn Fn(u8) -> String) -> Vec<Event> {
         let site_of = |token| name(Ballot::of(token).member());
         let is_believed = |(lease, votes): &(Lease, usize)| {
             let is_confirmed = lease.end.freed_at_ms.is_some() || *votes >= votes_min;

@@ -18,7 +18,7 @@ mod ticket;
 use ticket::{Context, Ticket};
 
 /// The most frequent kinds of entries that add nothing to the story.
-const IGNORED: [&str; 5] = ["candidate", "parked", "held", "fencing", "receipt"];
+const IGNORED: [&str; 6] = ["candidate", "parked", "held", "fencing", "receipt", "groups"];
 /// Entries this soon after a process's start, in ns, may only repeat the content of its store.
 const REPEATS_WITHIN_NS: u64 = 5_000_000_000;
 

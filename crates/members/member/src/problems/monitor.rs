@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use sitegate_api::postgres::Database;
+use sitegate_api::recovery::Objectives;
 use sitegate_api::{Bar, Problem, ProblemId, Severity, Standing};
 use sitegate_assess::{
     Facts, Formation, Ledger, Outlook, OwnServices, PeerReport, Prospects, REPORTED_MAX, Readiness,
@@ -84,8 +85,12 @@ pub(crate) struct Inputs<'i> {
     pub(crate) site: Arc<SiteFacts>,
     pub(crate) failed_checks: BTreeSet<TicketName>,
     pub(crate) open_starts: BTreeSet<TicketName>,
+    pub(crate) objectives: GroupObjectives,
     pub(crate) host: Host,
 }
+
+/// The groups that have objectives.
+type GroupObjectives = Vec<(TicketName, Objectives)>;
 
 /// The result of one assessment.
 pub(crate) struct Assessment {
@@ -103,6 +108,8 @@ struct Memory {
     tracker: Tracker,
     /// The groups that are down, with the snapshot position and the outlook's generation for which that holds.
     outages: (Option<(u64, u64)>, Vec<Symptom>, Tracker),
+    /// The same for the groups whose objectives are at risk.
+    at_risk: (Option<(u64, u64)>, GroupObjectives, Vec<Symptom>),
     ledger: Ledger,
     /// How often this process has stood still.
     stalls: u64,
@@ -241,7 +248,8 @@ impl Monitor {
         let elsewhere =
             reachable.filter_map(|(_, site)| Some((site.id, memory.services_at(site)?))).collect();
         self.publish(memory, Arc::clone(&prospects), elsewhere, now.at);
-        let symptoms = memory.symptoms(inputs, &prospects, &members, &me, &lately);
+        let mut symptoms = memory.symptoms(inputs, &prospects, &members, &me, &lately);
+        symptoms.extend_from_slice(memory.objectives_at_risk(inputs, &*self.outlook()?));
         let mut tracked = memory.tracker.update(symptoms.into_iter(), now, view.life.nonce.0);
         tracked.sort_by_key(|(problem, _)| urgency(problem));
 
@@ -455,6 +463,16 @@ impl Memory {
         let is_judge = snapshot.view.standing == StandingView::Voting;
         let problems = tracker.update(symptoms.iter().filter(|_| is_judge).cloned(), now, 0);
         problems.into_iter().map(|(problem, _)| problem).collect()
+    }
+
+    fn objectives_at_risk(&mut self, inputs: &Inputs<'_>, outlook: &Outlook) -> &[Symptom] {
+        let (found_at, objectives, symptoms) = &mut self.at_risk;
+        let key = self.surveyed.as_ref().map(|it| (it.position, outlook.generation));
+        if std::mem::replace(found_at, key) != key || *objectives != inputs.objectives {
+            objectives.clone_from(&inputs.objectives);
+            *symptoms = outlook.objectives_at_risk(inputs.snapshot, objectives, inputs.now);
+        }
+        symptoms
     }
 
     fn symptoms(

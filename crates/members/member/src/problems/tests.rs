@@ -239,6 +239,7 @@ impl World {
             site: Arc::clone(&node.site),
             failed_checks: BTreeSet::new(),
             open_starts: BTreeSet::new(),
+            objectives: Vec::new(),
             host: node.host.clone(),
         };
         let assessment = node.monitor.assess(&inputs).unwrap();

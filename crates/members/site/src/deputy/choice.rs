@@ -1,4 +1,4 @@
-//! Starts and stops `sitegated` as [`Chooser`] decides (docs/pacemaker.md, "The active node").
+//! Starts and stops `sitegated` as [`Chooser`] decides (docs/pacemaker-reference.md, "The active node").
 //!
 //! It is a task of its own, so that no slow tool delays a deadline.
 

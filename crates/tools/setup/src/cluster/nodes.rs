@@ -83,9 +83,8 @@ pub fn set_roster(directory: &Path, roster: &Roster, dry_run: bool) -> Result<()
     let mut document = editable(&file)?;
     if document.get("pacemaker").and_then(|it| it.get("choose-active")?.as_bool()) != Some(true) {
         let text = format!("{} lacks `choose-active`", file.file().display());
-        return Err(
-            Failure::new(Exit::Refused, text).hint("see \"Clusters of several nodes\" in docs/pacemaker.md")
-        );
+        return Err(Failure::new(Exit::Refused, text)
+            .hint("see \"Clusters of several nodes\" in docs/pacemaker-by-hand.md"));
     }
     if dry_run {
         return Ok(());

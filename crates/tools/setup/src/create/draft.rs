@@ -125,6 +125,7 @@ formation = "{}"
             (if gate.options.with.is_none() { tables::acquire_after(own) } else { String::new() })
                 + &tables::dependencies(gate.options)
                 + &tables::max_lag(kind, gate)
+                + &tables::objectives(gate)
                 + &if self.observes() {
                     "# Back to the preferred site, so that each of its outages counts.\nfailback = true\n"
                         .to_owned()

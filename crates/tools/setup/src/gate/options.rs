@@ -22,6 +22,8 @@ const AFTER: &str = "after";
 const HTTP_CHECK: &str = "http-check";
 const ACCEPT: &str = "accept";
 const MAX_LAG: &str = "max-lag";
+const RTO: &str = "rto";
+const RPO: &str = "rpo";
 
 /// The option that opens the health check for load balancers.
 #[derive(Clone, Copy, Debug, Args)]
@@ -78,6 +80,13 @@ impl PerTicket {
             let Workload { kind, options, subject, .. } = workload;
             // A timer's job serves no clients.
             options.is_critical &= !(kind.flag == "unit" && subject.rsplit('.').next() == Some("timer"));
+            if let Some(leader) = options.with.as_ref().filter(|_| options.rto.or(options.rpo).is_some()) {
+                return Err(Failure::new(
+                    Exit::Usage,
+                    "--rto and --rpo belong to the first ticket of a group",
+                )
+                .hint(format!("give them to {leader}")));
+            }
             let misplaced = [
                 (HTTP_CHECK, options.http_check.is_some() && kind.on_nodes.is_some()),
                 (MAX_LAG, options.max_lag.is_some() && !kind.lags() && kind.flag != "pacemaker"),
@@ -120,6 +129,10 @@ impl Args for PerTicket {
                 "With --files, --snapshots or DRBD: let the standby take over only with a copy younger than this [default: 30s]",
             )
             .value_parser(parse_max_lag),
+            flag(RTO, "TIME", "Warn if a failover of it and its followers may take longer")
+                .value_parser(clap::value_parser!(Period)),
+            flag(RPO, "TIME", "Warn if a failover of it and its followers may lose the writes of a longer time")
+                .value_parser(clap::value_parser!(Period)),
             flag(ACCEPT, "NAME", "Accept a finding, such as a cache that is not replicated; can be repeated"),
         ])
     }
@@ -167,8 +180,16 @@ impl FromArgMatches for PerTicket {
                 .replace(url.clone())
                 .map_or(Ok(()), |_| Err(twice(HTTP_CHECK)))?;
         }
-        for (owner, limit) in owners(MAX_LAG).zip(matches.get_many::<Period>(MAX_LAG).into_iter().flatten()) {
-            all.entry(owner).or_default().max_lag.replace(*limit).map_or(Ok(()), |_| Err(twice(MAX_LAG)))?;
+        for flag in [MAX_LAG, RTO, RPO] {
+            for (owner, time) in owners(flag).zip(matches.get_many::<Period>(flag).into_iter().flatten()) {
+                let options = all.entry(owner).or_default();
+                let field = match flag {
+                    RTO => &mut options.rto,
+                    RPO => &mut options.rpo,
+                    _ => &mut options.max_lag,
+                };
+                field.replace(*time).map_or(Ok(()), |_| Err(twice(flag)))?;
+            }
         }
         Ok(Self(all))
     }

@@ -86,6 +86,24 @@ pub fn with_max_lag(file: &Source, ticket: &str, limit: Period) -> Result<String
     Ok(document.to_string())
 }
 
+/// The keys `rto` and `rpo` of `[ticket.TICKET]` in formation.toml.
+pub(crate) fn objectives(gate: &Gate<'_>) -> String {
+    let keys = [("rto", gate.options.rto), ("rpo", gate.options.rpo)];
+    keys.into_iter().filter_map(|(key, time)| Some(format!("{key} = \"{}\"\n", time?))).collect()
+}
+
+/// The text of the formation.toml `file`, in which `ticket` has these `keys`.
+///
+/// # Errors
+/// The file is invalid.
+pub fn with_times(file: &Source, ticket: &str, keys: &[(&str, Period)]) -> Result<String, ConfigError> {
+    let mut document = editable(file)?;
+    for (key, time) in keys {
+        document["ticket"][ticket][key] = toml_edit::value(time.to_string());
+    }
+    Ok(document.to_string())
+}
+
 /// What `max-lag` means for a ticket, as a clause.
 #[must_use]
 pub fn watched_within(limit: Period) -> String {

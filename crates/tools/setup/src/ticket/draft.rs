@@ -112,7 +112,10 @@ impl Base<'_> {
                 &(kind.terms)(),
             ];
             let keys = if is_manual { "manual = true\n".to_owned() } else { leased.concat() };
-            let keys = keys + &tables::dependencies(gate.options) + &tables::max_lag(kind, &gate);
+            let keys = keys
+                + &tables::dependencies(gate.options)
+                + &tables::max_lag(kind, &gate)
+                + &tables::objectives(&gate);
             let mut text = replaced(self.file, "ticket", &keys)?;
             if let Some(leader) = leader.filter(|_| !is_manual) {
                 text = self.with_shared_timers(

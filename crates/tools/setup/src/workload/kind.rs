@@ -115,6 +115,10 @@ pub struct TicketOptions {
     pub(crate) http_check: Option<String>,
     /// How old a copy may be for its site to take over.
     pub(crate) max_lag: Option<Period>,
+    /// The recovery time objective.
+    pub(crate) rto: Option<Period>,
+    /// The recovery point objective.
+    pub(crate) rpo: Option<Period>,
     /// Whether the adoption has found DRBD between two sites.
     pub(crate) has_drbd: bool,
     pub(crate) stop_time: Option<StopTime>,

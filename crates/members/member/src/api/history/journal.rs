@@ -1,7 +1,7 @@
 //! The journals of this member and the others, entry by entry.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use axum::Json;
 use axum::extract::{Path, State};
@@ -15,7 +15,7 @@ use crate::api::error::ApiError;
 use crate::api::query::ApiQuery;
 use crate::api::state::Api;
 use crate::api::stream::lines;
-use crate::journal::{read_all, read_newest};
+use crate::journal::{archive, read_all, read_newest};
 
 /// How many entries are returned by default.
 const LIMIT_DEFAULT: usize = 200;
@@ -37,18 +37,9 @@ pub(super) async fn history(
     Ok(Json(History { entries: in_background(read).await? }))
 }
 
-/// The whole journal as it is stored, for `verify` and for archives. It is read as fast as the client takes
-/// it.
+/// The whole journal as it is stored, for `verify`. It is read as fast as the client takes it.
 pub(super) async fn journal(State(api): State<Arc<Api>>) -> Response {
-    let directory = api.journal.directory();
-    let (lines, response) = lines();
-    tokio::task::spawn_blocking(move || {
-        api.journal.catch_up();
-        if let Err(error) = read_all(&directory, |line| lines.write_blocking(line)) {
-            warn!(%error, source = %error.source, "cannot read the journal");
-        }
-    });
-    response
+    own(api, Part::Journal)
 }
 
 /// The whole journal of any reachable member.
@@ -56,18 +47,58 @@ pub(super) async fn journal_of(
     State(api): State<Arc<Api>>,
     Path(member): Path<String>,
 ) -> Result<Response, ApiError> {
+    of_member(api, &member, Part::Journal).await
+}
+
+/// What any reachable member has kept of the entries before its journal.
+pub(super) async fn archive_of(
+    State(api): State<Arc<Api>>,
+    Path(member): Path<String>,
+) -> Result<Response, ApiError> {
+    of_member(api, &member, Part::Archive).await
+}
+
+#[derive(Clone, Copy)]
+enum Part {
+    Journal,
+    Archive,
+}
+
+fn own(api: Arc<Api>, part: Part) -> Response {
+    let directory = api.journal.directory();
+    let (lines, response) = lines();
+    tokio::task::spawn_blocking(move || {
+        api.journal.catch_up();
+        let write = |line| lines.write_blocking(line);
+        let read = match part {
+            Part::Journal => read_all(&directory, write),
+            Part::Archive => archive::read(&directory, SystemTime::UNIX_EPOCH, write),
+        };
+        if let Err(error) = read {
+            warn!(%error, source = %error.source, "cannot read the journal");
+        }
+    });
+    response
+}
+
+async fn of_member(api: Arc<Api>, member: &str, part: Part) -> Result<Response, ApiError> {
     let names = &api.shared.names;
-    let Some(id) = names.id(&member) else {
+    let Some(id) = names.id(member) else {
         return Err(ApiError::not_found(format!("no member is named `{member}`"), "see `sitegate status`"));
     };
     if id == names.me() {
-        return Ok(journal(State(api)).await);
+        return Ok(own(api, part));
     }
     let unreachable = || ApiError::unavailable(format!("{member} is unreachable"), "ask that member itself");
     let is_reachable = api.members(&api.look().await?).iter().any(|it| it.id == id.get() && it.reachable);
     let client = api.clients().of(id).filter(|_| is_reachable).ok_or_else(unreachable)?;
-    let mut theirs =
-        timeout(LINE_WITHIN, client.journal()).await.ok().and_then(Result::ok).ok_or_else(unreachable)?;
+    let ask = async {
+        match part {
+            Part::Journal => client.journal().await,
+            Part::Archive => client.archive_of(member).await,
+        }
+    };
+    let mut theirs = timeout(LINE_WITHIN, ask).await.ok().and_then(Result::ok).ok_or_else(unreachable)?;
     let (lines, response) = lines();
     tokio::spawn(async move {
         loop {

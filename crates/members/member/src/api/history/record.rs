@@ -1,6 +1,6 @@
 //! Turns changes of holders and problems into live events.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use sitegate_protocol::{Ballot, MemberId};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
+use super::groups::record_groups;
 use super::paging::follow_incidents;
 use super::story::tell;
 use crate::api::state::Api;
@@ -55,7 +56,21 @@ pub(crate) async fn record_events(api: Arc<Api>) {
         follow_problems(&api, has_open_problems),
         follow_incidents(&api, inherited),
         follow_holders(&api, holders),
+        record_groups(&api),
+        keep_drills_saved(&api),
     );
+}
+
+/// Lets the dates of the last drills outlive the process.
+async fn keep_drills_saved(api: &Api) {
+    let saved = Saved::new(&api.shared.configuration.get().local.state_dir, "drills");
+    let (drills, earlier) = (&api.shared.events.passed_drills, saved.load::<BTreeMap<String, u64>>().await);
+    drills.send_modify(|new| *new = earlier.into_iter().flatten().chain(std::mem::take(new)).collect());
+    let mut changes = drills.subscribe();
+    while changes.changed().await.is_ok() {
+        let all = changes.borrow_and_update().clone();
+        saved.sync(all).await;
+    }
 }
 
 async fn follow_problems(api: &Api, has_open_problems: bool) {

@@ -19,7 +19,7 @@ use crate::api::query::ApiQuery;
 use crate::api::state::Api;
 use crate::api::stream::lines;
 use crate::events::{Account, Merger, Reader, Selection};
-use crate::journal::{Entry, read_since};
+use crate::journal::{Entry, archive, read_since};
 
 /// How long a member may take to send its account: time to read a full journal on a busy host.
 const ACCOUNT_WITHIN: Duration = Duration::from_secs(15);
@@ -84,7 +84,7 @@ pub(super) async fn tell(api: &Arc<Api>, query: StoryQuery) -> Result<Story, Api
     };
     let members = api.members(&api.look().await?);
     let me = api.shared.names.me();
-    let majority = members.len() / 2 + 1;
+    let member_count = members.len();
     let mut missing = Vec::new();
     let (parts, mut received) = mpsc::channel(4);
     let mut asked = JoinSet::new();
@@ -132,8 +132,7 @@ pub(super) async fn tell(api: &Arc<Api>, query: StoryQuery) -> Result<Story, Api
     }
     missing.extend(asked.join_all().await.into_iter().flatten());
     missing.sort();
-    // The holder votes for itself, and the missing members may have.
-    let votes_min = majority.saturating_sub(1 + missing.len()).max(1);
+    let votes_min = Merger::votes_min(member_count, missing.len());
     let events = in_background(move || {
         let events = merger.tell(&selection, votes_min, &name);
         trim_after(count);
@@ -169,12 +168,18 @@ async fn own_account(api: &Arc<Api>, selection: Selection) -> Result<Account, Ap
         let names = &api.shared.names;
         let since =
             SystemTime::UNIX_EPOCH + Duration::from_millis(selection.since_ms).saturating_sub(CONTEXT);
+        // A live event must not wait for the archive.
+        let has_archive = selection.since_ms > 0;
         let mut reader = Reader::new(names.name(names.me()), names.me().get(), selection);
-        api.journal.catch_up();
-        read_since(&api.journal.directory(), since, |line| {
+        let mut take = |line: String| {
             reader.take_line(&line);
             true
-        })?;
+        };
+        api.journal.catch_up();
+        if has_archive {
+            archive::read(&api.journal.directory(), since, &mut take)?;
+        }
+        read_since(&api.journal.directory(), since, take)?;
         Ok(reader.finish())
     })
     .await

@@ -403,7 +403,12 @@ impl Ticket {
             }
             None => return,
         };
-        let request = Request { version, is_revoke: !is_granted, author: author(&intent.by, &intent.reason) };
+        let request = Request {
+            version,
+            is_revoke: !is_granted,
+            author: author(&intent.by, &intent.reason),
+            by: intent.by.clone(),
+        };
         let site = intent.preferred.as_deref().unwrap_or("any site");
         let (kind, what) = if is_paused != before.is_paused && (is_paused || is_granted == before.is_granted)
         {

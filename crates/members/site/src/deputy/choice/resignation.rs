@@ -1,4 +1,4 @@
-//! An active node that gives up its role because its cluster has lost quorum (docs/pacemaker.md, "The active node").
+//! An active node that gives up its role because its cluster has lost quorum (docs/pacemaker-reference.md, "The active node").
 
 use std::fs;
 use std::path::PathBuf;
