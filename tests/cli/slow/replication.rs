@@ -3,6 +3,7 @@
 use std::fs;
 
 use serde_json::Value;
+use sitegate_api::postgres::{DATA_CHECK, DATA_REPLACED};
 use sitegate_test_support::formation::{Formation, Setup, TICKETS};
 
 fn forecast(status: &Value) -> &Value {
@@ -74,4 +75,22 @@ fn a_limit_that_nothing_can_check_promises_no_failover() {
         ..Setup::default()
     });
     formation.wait_for_warning("lyon", "neither DRBD alone nor the command `in-sync`");
+}
+
+#[test]
+fn a_standby_is_not_blamed_for_a_restore_at_the_holder() {
+    let formation = Formation::start();
+    for (site, role) in [("paris", "primary"), ("lyon", "standby")] {
+        formation.ok(site, &format!("attr set db pg-role {role} --site {site}"));
+        formation.ok(site, &format!("attr set db pg-problem broken --site {site}"));
+    }
+    let causes = |status: &Value| {
+        let problems = status["problems"].as_array().into_iter().flatten();
+        Vec::from_iter(
+            problems.filter(|it| it["id"] == "postgres-degraded").map(|it| it["caused_by"].is_string()),
+        )
+    };
+    formation.wait_until("tiebreak", "one cause", |status| causes(status) == [true, false]);
+    formation.ok("paris", &format!("attr set db {DATA_CHECK} {DATA_REPLACED} --site paris"));
+    formation.wait_until("tiebreak", "two causes", |status| causes(status) == [false, false]);
 }

@@ -6,6 +6,7 @@
 use sitegate_api::ProblemId as Id;
 use sitegate_protocol::{Ballot, MemberId, Registers, TicketName};
 
+use crate::databases::has_own_fault;
 use crate::facts::Facts;
 use crate::report::ReportedProblem;
 use crate::settle::{Obstacle, Outcome};
@@ -91,7 +92,9 @@ impl Facts<'_> {
         let (Some(one), Some(other)) = (&cause.ticket, &effect.ticket) else { return false };
         let is_at_holder =
             |it: &ReportedProblem, ticket| it.member == self.ownership(ticket).held().map(|it| it.site);
+        let is_own = is_at_holder(effect, other) && self.ticket(other).is_some_and(has_own_fault);
         cause.id.is_degradation()
+            && (!is_own || is_at_holder(cause, one))
             && effect.id.is_degradation()
             && self.settings.dependencies.head(one) == self.settings.dependencies.head(other)
             && cause.started_ms.abs_diff(effect.started_ms) <= SAME_FAULT_WITHIN_MS

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use sitegate_api::postgres::{
-    Database, IN_SYNC, InSync, KEPT_ADVICE, LAG, Mode, Names, RECIPE, REPLAY_LAG, Server, ServerRole,
-    WRITES_FAIL, size,
+    DATA_CHECK, DATA_REPLACED, Database, IN_SYNC, InSync, KEPT_ADVICE, LAG, Mode, Names, RECIPE, REPLAY_LAG,
+    Server, ServerRole, WRITES_FAIL, size,
 };
 use sitegate_api::{Loss, ProblemId};
 use sitegate_protocol::{Attribute, Attributes, Hindrance, MemberId, Tenancy, TicketName};
@@ -182,6 +182,13 @@ pub(crate) fn why_no_failover(ticket: &Ticket, obstacle: &Obstacle, prospects: &
 pub(crate) fn failing_writes(ticket: &Ticket) -> Option<&str> {
     let fault = fault(ticket.view.attributes_at(ticket.view.ownership.held()?.site)?)?;
     fault.value.contains(WRITES_FAIL).then_some(&fault.value)
+}
+
+/// Whether the holder's problem is about its own data or disk, and so says nothing of its standby.
+pub(crate) fn has_own_fault(ticket: &Ticket) -> bool {
+    let attributes = ticket.view.ownership.held().and_then(|it| ticket.view.attributes_at(it.site));
+    attributes.is_some_and(|it| value(it, DATA_CHECK) == Some(DATA_REPLACED))
+        || failing_writes(ticket).is_some()
 }
 
 /// The problem of a server, unless it is only about kept data.
