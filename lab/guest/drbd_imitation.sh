@@ -2,7 +2,8 @@
 # DRBD 9 with the resource r0 on all nodes, as `drbdsetup` and as the agent ocf:linbit:drbd. It has no data.
 # /srv/lab/drbd/NODE has a node's role while it runs. With the file `cut` there, the sites are not connected. With the directory
 # `stalled`, they have not noticed that yet, and see each other's roles as they are in it.
-# As with the real agent, a secondary that is cut off stays up to date, and keeps a promotion score.
+# As with the real agent, a secondary that is cut off stays up to date, and keeps a promotion score. The real score then falls
+# to 1000, but sitegate only asks whether there is one.
 state=/srv/lab/drbd
 me=$(cat /etc/drbd-node)
 

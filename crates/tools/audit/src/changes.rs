@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use sitegate_api::recovery::{DrillOutcome, DrillRecord, Objectives};
 use sitegate_api::{Event, EventKind};
 use sitegate_member::events::time;
+use sitegate_protocol::Author;
 
 use crate::report::{Change, Kind, Verdict};
 use crate::timeline::Timeline;
@@ -62,6 +63,9 @@ pub(crate) fn list(
         // During a move's stop, the standby is out of sync until it has the last write.
         let stopped_ms = outage.filter(|_| kind == Kind::Move).map_or(at_ms, |it| it.0);
         let state = states.last_up((began_ms, stopped_ms)).unwrap_or_default();
+        let by = ended_by(token);
+        // A replica whose failure has made sitegate move the group may not have sent its last write.
+        let is_planned = kind == Kind::Move && by.as_deref() != Some(Author::AUTOMATIC);
         changes.push(Change {
             at: event.at.clone(),
             at_ms,
@@ -69,11 +73,11 @@ pub(crate) fn list(
             from: transfer.from.clone().unwrap_or_default(),
             to: transfer.to.clone(),
             cause: transfer.cause.clone(),
-            by: ended_by(token),
+            by,
             down_ms,
             at_least,
             outage,
-            loss: (kind != Kind::Restart).then_some(if kind == Kind::Move {
+            loss: (kind != Kind::Restart).then_some(if is_planned {
                 state.move_loss
             } else {
                 state.failover_loss

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use sitegate_api::Event;
 use sitegate_api::recovery::{DrillOutcome, Objectives};
 use sitegate_config::{Formation, Terms};
-use sitegate_host::clock::length;
 use sitegate_member::events::time;
 use sitegate_protocol::TicketName;
 
@@ -43,8 +42,8 @@ impl Evidence<'_> {
         let spans = Timeline::merged(&[&states, &outages]).spans(self.period);
         changes.retain(|it| it.at_ms >= self.period.0);
         changes.iter_mut().for_each(|it| it.verdict = changes::verdict(it, terms.objectives));
-        let time = totals(&spans);
-        let (verdict, reasons) = judge(terms.objectives, &changes, &last_tests, &time);
+        let totals = totals(&spans);
+        let (verdict, reasons) = judge(terms.objectives, &changes, &last_tests, &totals);
         let followers = tickets[1..].to_vec();
         let objectives = terms.objectives;
         let group = Group {
@@ -54,7 +53,7 @@ impl Evidence<'_> {
             verdict,
             reasons,
             summary: String::new(),
-            time,
+            time: totals,
             changes,
             last_tests,
             spans,
@@ -107,7 +106,7 @@ fn judge(
     objectives: Objectives,
     changes: &[Change],
     tests: &[Direction],
-    time: &Totals,
+    totals: &Totals,
 ) -> (Option<Verdict>, Vec<String>) {
     if objectives.is_empty() {
         return (None, Vec::new());
@@ -115,7 +114,7 @@ fn judge(
     let count = |kinds: &[Kind], verdict| {
         changes.iter().filter(|it| kinds.contains(&it.kind) && it.verdict == Some(verdict)).count()
     };
-    let late = |ms: Option<u64>| ms.filter(|ms| objectives.is_late(*ms)).map(length);
+    let late = |ms: Option<u64>| ms.filter(|ms| objectives.is_late(*ms)).map(time::downtime);
     let slow = [
         (Kind::Drill, "drill"),
         (Kind::Failover, "failover"),
@@ -127,7 +126,7 @@ fn judge(
         (count > 0).then(|| format!("{} took too long", counted(count, noun)))
     });
     let missed =
-        Vec::from_iter(slow.chain(late(time.longest_down_ms).map(|it| format!("an outage lasted {it}"))));
+        Vec::from_iter(slow.chain(late(totals.longest_down_ms).map(|it| format!("an outage lasted {it}"))));
     if !missed.is_empty() {
         return (Some(Verdict::Missed), missed);
     }
@@ -138,7 +137,7 @@ fn judge(
             .then(|| "no drill or failover has shown it".to_owned()),
         (unmeasured > 0)
             .then(|| format!("the cost of {} is not known well enough", counted(unmeasured, "failover"))),
-        late(time.longest_unknown_ms).map(|it| format!("the journals have a gap of {it}")),
+        late(totals.longest_unknown_ms).map(|it| format!("the journals have a gap of {it}")),
     ];
     let failed = failed.map(|it| format!("the last drill from {} to {} has failed", it.from, it.to));
     let doubts = Vec::from_iter(failed.chain(doubts.into_iter().flatten()));

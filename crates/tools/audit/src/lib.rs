@@ -29,6 +29,9 @@ use group::Evidence;
 pub use report::Report;
 use report::{Gap, Proof};
 
+/// How many changes of holder that are not proven the report explains. `verify` lists them all.
+const UNPROVEN_MAX: usize = 10;
+
 /// The stored lines of one member.
 #[derive(Debug)]
 pub struct Lines {
@@ -154,9 +157,18 @@ fn transfers(merger: Merger, formation: &Formation, missing: usize) -> BTreeMap<
 
 fn prove(journals: &[Journal]) -> Proof {
     let found = sitegate_verify::verify(journals, UNCERTAINTY_DEFAULT, None);
+    let unproven = found.tickets.iter().flat_map(|judged| {
+        judged.successions.iter().filter_map(|it| {
+            let (ticket, why) = (&judged.ticket, it.why.as_ref()?);
+            Some(format!(
+                "{ticket}, from {} to {} under token {}: {why}",
+                it.from.site, it.to.site, it.to.token
+            ))
+        })
+    });
     let firsts = journals.iter().filter_map(|it| Some(it.entries.first()?.at.clone()));
     Proof {
-        // A proof from a part of the journals is no proof.
+        // A damaged journal proves nothing.
         verdict: if found.problem().is_some() {
             found.verdict.max(Conclusion::Consistent)
         } else {
@@ -164,6 +176,11 @@ fn prove(journals: &[Journal]) -> Proof {
         },
         since: firsts.max(),
         leases: found.tickets.iter().map(|it| it.tenures).sum(),
-        notes: found.problem().into_iter().chain(found.missing).collect(),
+        notes: found
+            .problem()
+            .into_iter()
+            .chain(found.missing.clone())
+            .chain(unproven.take(UNPROVEN_MAX))
+            .collect(),
     }
 }

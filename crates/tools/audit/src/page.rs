@@ -193,7 +193,7 @@ fn change(it: &Change) -> Html {
         None => "–".to_owned(),
         Some(DataLoss::Unknown) => "unknown".to_owned(),
         Some(DataLoss::NoData) => "not watched".to_owned(),
-        Some(loss) => amount(loss),
+        Some(loss) => amount(loss).replace(" s ", "\u{a0}s "),
     };
     html! {
         tr {
@@ -201,7 +201,7 @@ fn change(it: &Change) -> Html {
             td { (name) br; small { (it.from) "\u{a0}→\u{a0}" (it.to.as_deref().unwrap_or("unknown")) } }
             td.text { (it.cause) @if let Some(drill) = &it.drill { br; small { (details(drill)) } } }
             td { (it.by.as_deref().unwrap_or(if it.kind == Kind::Drill || it.kind == Kind::Move { "unknown" } else { "–" })) }
-            td { (it.down_ms.map_or("unknown".to_owned(), |ms| time::at_least(ms, it.at_least))) }
+            td { (it.down_ms.map_or("unknown".to_owned(), |ms| time::at_least(ms, it.at_least).replace(" s", "\u{a0}s"))) }
             td { (loss) }
             td { (verdict(it.verdict)) }
         }

@@ -33,7 +33,7 @@ pub(crate) fn summary(group: &Group) -> String {
         .count();
     let passed = if count(Kind::Drill) > 0 { format!(" ({passed} passed)") } else { String::new() };
     let [drills, failovers, moves] =
-        [(Kind::Drill, "drill"), (Kind::Failover, "failover"), (Kind::Move, "planned move")]
+        [(Kind::Drill, "drill"), (Kind::Failover, "failover"), (Kind::Move, "move")]
             .map(|(kind, noun)| counted(count(kind), noun));
     let longest = changes.iter().filter_map(|it| it.down_ms).chain(group.time.longest_down_ms).max();
     let longest = longest

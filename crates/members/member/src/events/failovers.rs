@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use sitegate_api::{Event, EventKind};
 use sitegate_protocol::{Dependencies, TicketName, Token};
 
+use super::downtime;
+
 /// By a group's head: its lease, and the id of the first failover under that lease.
 #[derive(Debug, Default)]
 pub(crate) struct Failovers(BTreeMap<TicketName, (Token, String)>);
@@ -27,13 +29,28 @@ impl Failovers {
         let lease = lease_of(head);
         match self.0.get(head).filter(|(token, _)| *token == lease && *head != ticket) {
             Some((_, first)) => drop(event.part_of.get_or_insert_with(|| first.clone())),
-            None => drop(self.0.insert(head.clone(), (lease, event.id.clone()))),
+            None => {
+                self.0.insert(head.clone(), (lease, event.id.clone()));
+                if !dependencies.followers(head).is_empty() {
+                    mark_as_part(event);
+                }
+            }
         }
+    }
+}
+
+/// Clients also wait for the group's other tickets, of which no message tells.
+fn mark_as_part(event: &mut Event) {
+    if let Some(own) = event.transfer.as_mut().and_then(|it| it.downtime.as_mut()) {
+        let what = event.text.trim_suffix(&downtime::clause(Some(*own))).to_owned();
+        own.at_least = true;
+        event.text = what + &downtime::clause(Some(*own));
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use sitegate_api::{Downtime, Transfer};
     use sitegate_protocol::Needs;
 
     use super::*;
@@ -55,5 +72,20 @@ mod tests {
         assert_eq!([part_of("files", 1), part_of("web", 1)], [Some("db:1".into()), Some("db:1".into())]);
         // A follower has failed, and the head has left in an orderly way.
         assert_eq!([part_of("files", 2), part_of("web", 2)], [None, Some("files:2".into())]);
+
+        let downtime = Some(Downtime { before_ms: 1000, ms: 4200, at_least: false });
+        let event = Event::new(
+            String::new(),
+            String::new(),
+            EventKind::FailedOver,
+            "db failed over; down for 4.2 s".into(),
+        );
+        let mut event = Event {
+            ticket: Some("db".into()),
+            transfer: Some(Transfer { downtime, ..Transfer::default() }),
+            ..event
+        };
+        failovers.tie(&mut event, &groups, |_| Token(3));
+        assert_eq!(event.text, "db failed over; down for at least 4.2 s");
     }
 }

@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use serde::de::DeserializeOwned;
 use sitegate_config::MemberName;
 use sitegate_host::errln;
-use sitegate_host::message::{has_hint, unprefixed};
+use sitegate_host::message::{has_hint, is_printed, unprefixed};
 use sitegate_host::text::printable;
 
 use super::login::{Login, MARK, Messages, PROGRAM, after_mark, quoted_refusal};
@@ -129,7 +129,10 @@ impl Host {
         let has_run = lines.any(|line| line.ends_with(MARK.as_bytes()));
         lines.try_for_each(|line| print(&format!("{}\n", printable(&String::from_utf8_lossy(&line)))))?;
         let status = child.wait().map_err(|error| cannot_run(&error))?;
-        let output = self.judge(status, if has_run { MARK } else { "" }, messages.read())?;
+        let messages = messages.read();
+        let (progress, rest) = split_at_error(&messages);
+        self.tell(progress);
+        let output = self.judge(status, if has_run { MARK } else { "" }, rest.to_owned())?;
         self.tell(&output.messages);
         Ok(())
     }
@@ -225,6 +228,30 @@ impl Host {
     }
 }
 
+/// The lines before a command's error, and the rest.
+fn split_at_error(messages: &str) -> (&str, &str) {
+    let mut starts = messages.match_indices('\n').map(|(at, _)| at + 1);
+    messages.split_at(
+        starts.find(|at| is_printed(&messages[*at..])).filter(|_| !is_printed(messages)).unwrap_or(0),
+    )
+}
+
 fn cannot_run(error: &io::Error) -> Failure {
     Failure::machine("run ssh", error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_is_no_part_of_an_error() {
+        assert_eq!(
+            split_at_error("starting\nerror: failed\nhint: repeat\n"),
+            ("starting\n", "error: failed\nhint: repeat\n")
+        );
+        for whole in ["starting\n", "error: one\nerror: two\n"] {
+            assert_eq!(split_at_error(whole), ("", whole));
+        }
+    }
 }

@@ -21,6 +21,8 @@ use crate::journal::{archive, read_all, read_newest};
 const LIMIT_DEFAULT: usize = 200;
 /// How many entries are returned at most; `/v1/journal` has them all.
 const LIMIT_MAX: usize = 5000;
+/// About how much of a journal is sent at once. A write for each line takes several times as long.
+const CHUNK_BYTES: usize = 32 << 10;
 /// How long another member may take to send the next line of its journal.
 const LINE_WITHIN: Duration = Duration::from_secs(15);
 
@@ -69,11 +71,18 @@ fn own(api: Arc<Api>, part: Part) -> Response {
     let (lines, response) = lines();
     tokio::task::spawn_blocking(move || {
         api.journal.catch_up();
-        let write = |line| lines.write_blocking(line);
+        let mut chunk = String::new();
+        let write = |line: String| {
+            chunk.extend([if chunk.is_empty() { "" } else { "\n" }, &line]);
+            chunk.len() < CHUNK_BYTES || lines.write_blocking(std::mem::take(&mut chunk))
+        };
         let read = match part {
             Part::Journal => read_all(&directory, write),
             Part::Archive => archive::read(&directory, SystemTime::UNIX_EPOCH, write),
         };
+        if !chunk.is_empty() {
+            lines.write_blocking(chunk);
+        }
         if let Err(error) = read {
             warn!(%error, source = %error.source, "cannot read the journal");
         }
@@ -101,16 +110,19 @@ async fn of_member(api: Arc<Api>, member: &str, part: Part) -> Result<Response, 
     let mut theirs = timeout(LINE_WITHIN, ask).await.ok().and_then(Result::ok).ok_or_else(unreachable)?;
     let (lines, response) = lines();
     tokio::spawn(async move {
+        let mut chunk = Vec::new();
         loop {
             match timeout(LINE_WITHIN, theirs.next_bytes()).await {
-                Ok(Ok(Some(line))) => {
-                    if !lines.write_bytes(line).await {
-                        return;
-                    }
-                }
-                Ok(Ok(None)) => return,
+                Ok(Ok(Some(line))) => chunk.extend(line),
+                Ok(Ok(None)) => break,
                 _ => return lines.abort().await,
             }
+            if chunk.len() >= CHUNK_BYTES && !lines.write_bytes(std::mem::take(&mut chunk)).await {
+                return;
+            }
+        }
+        if !chunk.is_empty() {
+            lines.write_bytes(chunk).await;
         }
     });
     Ok(response)
