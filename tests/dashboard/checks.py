@@ -138,7 +138,8 @@ def unknown_loss(scene: Stage) -> None:
     """Web has replicated data, and no `max-lag`."""
     file = scene.crowd.directory / "paris/member.toml"
     plain = file.read_text()
-    for text, expected in ((plain + '[ticket.web]\nin-sync = { command = ["/bin/true"] }\n', "; the data loss is unknown"), (plain, r"\d s")):
+    watched = plain + '[ticket.web]\nin-sync = { command = ["/bin/true"] }\n'
+    for text, expected in ((watched, "; the data loss is unknown"), (plain, r"\d s")):
         file.write_text(text)
         scene.crowd.run("sitegate", "reload", "--socket", scene.crowd.socket("paris"))
         expect(row(scene.page, "web").get_by_text(re.compile(f"^lyon would take over within .*{expected}$"))).to_be_visible()
