@@ -3,14 +3,16 @@
 from collections.abc import Callable
 from functools import partial
 
+from lab import ROOT
 from lab.rig.bare_hosts import DESK
 from lab.rig.hosts import PATIENCE_S, Host, expect
 from lab.rig.machine import until
+from lab.rig.page import Page
 from lab.suites.cluster_adoption.clusters import Clusters
 from lab.suites.maintenance import year
 from lab.suites.maintenance.sites import SLOW_S
-from lab.suites.manual.files import PACEMAKER
 
+PACEMAKER = Page(ROOT / "docs/pacemaker.md")
 CREATE = PACEMAKER.commands("sitegate create")[0][1]
 ADD = "sitegate ticket add books --pacemaker ledger-clone --adopt"
 UNDONE = "all changes are undone"
