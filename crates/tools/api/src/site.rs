@@ -44,6 +44,15 @@ pub enum DrillStep {
     Begin,
     /// Renew the ticket again, or take it back.
     Cancel,
+    /// Record only the result. [`DrillRecord`](crate::recovery::DrillRecord) has all that a report needs.
+    Report {
+        /// Whether the failover was in time, and nothing failed.
+        passed: bool,
+        /// How long it took until the service ran at another site; null if it never did.
+        recovered_ms: Option<u64>,
+        /// The result in a line.
+        text: String,
+    },
 }
 
 /// The reply to `POST /v1/drill`.

@@ -33,6 +33,8 @@ fn invalid(error: String) -> ApiError {
 
 pub(super) async fn drill(
     State(api): State<Arc<Api>>,
+    Extension(who): Extension<Who>,
+    headers: HeaderMap,
     body: Result<Json<DrillRequest>, JsonRejection>,
 ) -> Result<Json<DrillReply>, ApiError> {
     let Json(DrillRequest { ticket, token, step }) = body.map_err(|error| invalid(error.body_text()))?;
@@ -43,7 +45,12 @@ pub(super) async fn drill(
         let unknown = || ApiError::not_found(format!("this member cannot hold {ticket}"), "ask the holder");
         local.map(|local| DrillReply { drill: local.drill }).ok_or_else(unknown)
     };
-    state().await?;
+    let reply = state().await?;
+    if let DrillStep::Report { passed, recovered_ms, text } = step {
+        let result = Drilled { token: Token(token), passed, recovered_ms };
+        write_result(&api, ticket.as_str(), result, &text, &who.recorded(&headers));
+        return Ok(Json(reply));
+    }
     let gone = |gone: Gone| ApiError::unavailable(gone.to_string(), "try again in a moment");
     api.handle
         .ask(Request::Drill(ticket.clone(), Token(token), step == DrillStep::Begin))
@@ -89,21 +96,29 @@ pub(super) async fn record(
 
 fn write(api: &Api, record: &DrillRecord, is_original: bool) {
     let DrillRecord { ticket, by, recovered_ms, .. } = record;
-    let (metrics, passed) = (&api.shared.metrics, record.outcome == DrillOutcome::Passed);
+    let passed = record.outcome == DrillOutcome::Passed;
     let text = format!("recorded a step of the drill of {ticket} by {by}");
-    let mut drafts = vec![Draft::about(ticket, text, Content::Drill(record.clone().into()))];
+    let draft = Draft::about(ticket, text, Content::Drill(record.clone().into()));
+    api.shared.metrics.journal_lost.add(api.journal.write([draft], Moment::new(now())));
     if is_original && record.outcome >= DrillOutcome::Failed && record.way_back.is_none() {
-        let content =
-            Content::Drilled(Drilled { token: Token(record.token), passed, recovered_ms: *recovered_ms });
-        drafts.push(Draft::about(ticket, format!("{} (by {by})", record.text), content));
-        if passed { &metrics.drills_passed } else { &metrics.drills_failed }.add(1);
+        let result = Drilled { token: Token(record.token), passed, recovered_ms: *recovered_ms };
+        write_result(api, ticket, result, &record.text, by);
     }
-    metrics.journal_lost.add(api.journal.write(drafts, Moment::new(now())));
     if passed {
         api.shared.events.passed_drills.send_modify(|all| {
             all.insert(ticket.clone(), record.began_ms / 1000);
         });
     }
+}
+
+/// Writes the holder's line for the history, and counts the drill.
+fn write_result(api: &Api, ticket: &str, result: Drilled, text: &str, by: &str) {
+    let text = format!("{} (by {by})", shortened(&one_line(text), TEXT_CHARS_MAX));
+    let metrics = &api.shared.metrics;
+    metrics
+        .journal_lost
+        .add(api.journal.write([Draft::about(ticket, text, Content::Drilled(result))], Moment::new(now())));
+    if result.passed { &metrics.drills_passed } else { &metrics.drills_failed }.add(1);
 }
 
 async fn copy(api: &Api, observed: &Observed, record: &DrillRecord) {
