@@ -5,7 +5,7 @@
 //! nothing else can be written, and readers recognise kinds that they do not know. Each line ends with a
 //! SHA-256 over the previous line's hash and its own bytes ([`chain`]), so a changed or missing line breaks
 //! all later ones. The journal is bounded ([`files`]): when there are too many files, the oldest goes to the [`archive`].
-//! Entries are not synced one by one, so a power failure may lose the last of them, and nothing else.
+//! Entries are synced only after a change of holder or a drill, so a power failure may lose the last of them, and nothing else.
 
 pub mod archive;
 pub mod chain;

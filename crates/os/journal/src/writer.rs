@@ -29,6 +29,9 @@ const RUSH_MIN: usize = 1024;
 /// 20 MB, whose syncs would hold up the store's commits.
 const RUSH: Duration = Duration::from_millis(500);
 
+/// So many syncs are made in this time at most, so that a move of many tickets does not hold up the store's commits.
+const SYNCS_MAX: (u32, Duration) = (16, Duration::from_secs(10));
+
 /// The handle on the journal. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Journal {
@@ -130,10 +133,16 @@ const fn weight(draft: &Draft) -> u64 {
     }
 }
 
+/// Whether the entry ends a change of holder or a step of a drill. Without it, a power cut would turn a move into a failover.
+const fn needs_sync(draft: &Draft) -> bool {
+    matches!(draft.content, Content::Released(_) | Content::Running(_) | Content::Drill(_))
+}
+
 fn write_all(mut files: Files, mut queue: Receiver<WriterJob>, refused: &AtomicU64) {
     // On Linux this affects only the calling thread. If it fails, the journal is still written.
     let _ = rustix::process::getpriority_process(None)
         .and_then(|nice| rustix::process::setpriority_process(None, nice + NICER_BY));
+    let (mut is_sync_due, mut syncs) = (false, (0, Instant::now()));
     while let Some(work) = queue.blocking_recv() {
         match work {
             WriterJob::Write(drafts, moment, due) => {
@@ -143,7 +152,10 @@ fn write_all(mut files: Files, mut queue: Receiver<WriterJob>, refused: &AtomicU
                 let before = files.seq();
                 let mut all = 0;
                 let mut weights = 0;
-                let mut drafts = drafts.inspect(|draft| (all, weights) = (all + 1, weights + weight(draft)));
+                let mut drafts = drafts.inspect(|draft| {
+                    (all, weights) = (all + 1, weights + weight(draft));
+                    is_sync_due |= needs_sync(draft);
+                });
                 if let Err(error) = files.append(&mut drafts, moment) {
                     drafts.for_each(drop);
                     let written = files.seq() - before;
@@ -159,6 +171,15 @@ fn write_all(mut files: Files, mut queue: Receiver<WriterJob>, refused: &AtomicU
                 }
                 // The caller may have given up.
                 let _ = done.send(());
+            }
+        }
+        if syncs.1.elapsed() >= SYNCS_MAX.1 {
+            syncs = (0, Instant::now());
+        }
+        if is_sync_due && queue.is_empty() && syncs.0 < SYNCS_MAX.0 {
+            (is_sync_due, syncs.0) = (false, syncs.0 + 1);
+            if let Err(error) = files.sync() {
+                error!(%error, source = %error.source, "cannot sync the journal");
             }
         }
     }
